@@ -25,8 +25,7 @@ APART = {"web": service("cache:/c", **on("w1")), "db": service("files:/u", **on(
 
 @pytest.fixture
 def deploy(swarm, tmp_path):
-    async def start(services, managers, level):
-        swarm.cluster.feature_level = level
+    async def start(services, managers):
         site = Site(swarm.cluster, tmp_path)
         await site.start(3, managers)
         await site.deploy(services)
@@ -34,7 +33,7 @@ def deploy(swarm, tmp_path):
             await site.run("backup", name)
         return site
 
-    return lambda services=APART, managers=1, level=None: swarm.sim.run(start(services, managers, level))
+    return lambda services=APART, managers=1: swarm.sim.run(start(services, managers))
 
 
 def list_restored(site):
@@ -110,14 +109,6 @@ def test_volume_of_a_stopped_service_waits_for_the_others(swarm, deploy, swarmct
     site.storages["w2"].errors["seal"] = "a container uses the volume"
     assert (swarmctl("restore")[0], list_activated(site)) == (2, [])
     assert swarm.sim.run(site.wait_for_writers(1)) == "w2"
-
-
-def test_swarm_below_level_12_restores_each_volume_by_itself(swarm, deploy, swarmctl):
-    site = deploy(level=11)
-    with pytest.raises(ApiError, match="needs feature level 12"):
-        swarm.sim.run(swarm.cluster.api("POST", RESTORE, LATEST))
-    assert (swarmctl("restore")[0], list_restored(site)) == (0, BOTH)
-    assert swarm.run("swarm_volume_restore", stack="shop", replace=True)["volumes"] == BOTH
 
 
 def test_invalid_request_starts_nothing(swarm, deploy):

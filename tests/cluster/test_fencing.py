@@ -100,7 +100,6 @@ def test_all_writers_of_a_volume_end_before_its_failover(tmp_path: Path) -> None
         token = lab[1].swarm("swarm", "join-token", "-q", "manager").strip()
         for number in (2, 3):
             lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
-        until(lambda: lab[1].get("/info")["Swarm"].get("FeatureLevel", 0) >= 12, "feature level 12")
         prefix = "swarm-agent.volume."
         lab[1].swarm(
             *CREATE, "--name", "db", "--replicas=2", f"--constraint=node.id!={lab.node_id(1)}", "--mount=src=data,dst=/data",

@@ -57,7 +57,7 @@ class LiveNode(LocalNode):
     def __init__(self, root, monkeypatch):
         super().__init__(root)
         self.policy = replace(self.policy, consistency="auto")
-        self.step = replace(self.step, image="image", may_freeze=True)
+        self.step = replace(self.step, image="image")
         self.engine, self.volumes, self.images = _Engine(), self, SimpleNamespace(ensure=self._ensure)
         self._docker = root / "bin/docker"
         self._docker.parent.mkdir()

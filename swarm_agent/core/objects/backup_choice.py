@@ -3,7 +3,7 @@
 A restored swarm keeps its id, and may keep its host names. Its *lineage* distinguishes it: ``0`` for a swarm
 that was never restored, followed by ``.INDEX-ID-TIME`` for each restore. ``INDEX`` is the position of the
 restored state in the Raft log. ``-default`` is appended if that state came from a restored swarm, and the
-user did not choose it. Backups from below feature level 11 have only a history, which one swarm writes.
+user did not choose it. Backups of early releases have only a history, which one swarm writes.
 
 The latest backup is chosen by the first rule that applies:
 
@@ -289,7 +289,7 @@ def _list_rivals(histories: Sequence[_History], own: _History) -> list[_History]
 
     def overlaps(other: _History) -> bool:
         if other.swarm == own.swarm and not (other.name and own.name):
-            return False  # a node below feature level 6 stores no history
+            return False  # the first releases stored no history
         is_foreign = other.swarm != own.swarm or (own.lineage and other.lineage not in ("", own.lineage))
         return other.end > (first if is_foreign else own.start)
 

@@ -60,7 +60,7 @@ class DataQuery(Part, frozen=True, kw_only=True):
 
     ``folder`` is the client's project folder, which counts as one of the first project.
     A query with ``images`` asks only for the facts of those that the node's engine has.
-    One with ``seeds`` asks only ``nodes`` what these archives would do to volumes (feature level 12).
+    One with ``seeds`` asks only ``nodes`` what these archives would do to volumes.
     """
 
     mounts: tuple[WritableMount, ...] = ()

@@ -7,10 +7,8 @@ from urllib.parse import parse_qsl, urlsplit
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import ChangeDepartures
-from swarm_agent.core.objects.errors import Unimplemented
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, AssumedNode, DepartureRequest
 
@@ -37,7 +35,6 @@ class DeparturesRequest(Spec, frozen=True, kw_only=True):
 
 
 async def parse_start(backend: Reader, request: Request) -> ChangeDepartures:
-    _check_level(backend)
     body = normalise(parse_json(await request.body() or b"{}"), DeparturesRequest)
     absent, lost, is_plan = body.absent or (), body.lost or (), flag(request, "plan")
     if not absent and not lost:
@@ -59,13 +56,11 @@ async def parse_start(backend: Reader, request: Request) -> ChangeDepartures:
     )
 
 
-async def parse_show(backend: Reader, request: Request) -> ChangeDepartures:  # noqa: ARG001
-    _check_level(backend)
+async def parse_show(_backend: Reader, _request: Request) -> ChangeDepartures:
     return ChangeDepartures(DepartureRequest(action="show"))
 
 
-async def parse_cancel(backend: Reader, request: Request) -> ChangeDepartures:
-    _check_level(backend)
+async def parse_cancel(_backend: Reader, request: Request) -> ChangeDepartures:
     query = parse_qsl(urlsplit(request.target).query, keep_blank_values=True)
     nodes = dict.fromkeys((value for key, value in query if key == "node"), "")
     return ChangeDepartures(DepartureRequest(action="cancel", modes=nodes))
@@ -77,8 +72,3 @@ def _parse_host(host: AssumedHost) -> AssumedNode:
             400, "each entry of the field Assume needs a Hostname, and a Role of manager or worker"
         )
     return AssumedNode(hostname=host.hostname, role=host.role or "worker", labels=host.labels or {})
-
-
-def _check_level(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_12:
-        raise Unimplemented("removing a node with its data needs feature level 12: upgrade every manager")

@@ -21,7 +21,6 @@ from swarm_agent.access.policy.references import check_image
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.api.backend import Backend, Reader, get_unscoped
 from swarm_agent.core.control.service_logins import get_service_login
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.image_facts import ImageFacts, merge_facts
@@ -86,7 +85,7 @@ def _is_allowed(backend: Reader, stack: str, spec: ServiceSpec) -> bool:
 
 async def _ask_nodes(backend: Backend, images: Collection[str]) -> dict[str, ImageFacts]:
     reports = {}
-    if images and backend.store.feature_level >= features.LEVEL_11:
+    if images:
         with contextlib.suppress(SwarmError):
             reports = await survey_data(backend, DataQuery(images=tuple(sorted(images))))
     offers = [reports[node].images for node in sorted(reports)]

@@ -13,7 +13,6 @@ from swarm_agent.core.api.native.task_exec import (
 )
 from swarm_agent.core.http.hijacked_streams import INTERRUPTED
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import CreateOneOff, RenewOneOff
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.normalise import parse_json
@@ -35,8 +34,7 @@ class OneOffRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown
     slot: int = 0
 
 
-async def parse_create(backend: Reader, request: Request, wanted: str) -> CreateOneOff:
-    _check_level(backend)
+async def parse_create(_backend: Reader, request: Request, wanted: str) -> CreateOneOff:
     try:
         body = msgspec.convert(parse_json(await request.body(MAX_BODY)), OneOffRequest)
     except msgspec.ValidationError as error:
@@ -50,13 +48,11 @@ async def parse_create(backend: Reader, request: Request, wanted: str) -> Create
     )
 
 
-async def parse_renew(backend: Reader, request: Request, wanted: str) -> RenewOneOff:  # noqa: ARG001
-    _check_level(backend)
+async def parse_renew(_backend: Reader, _request: Request, wanted: str) -> RenewOneOff:
     return RenewOneOff(wanted)
 
 
-async def parse_start(backend: Reader, request: Request, wanted: str) -> RenewOneOff:  # noqa: ARG001
-    _check_level(backend)
+async def parse_start(_backend: Reader, _request: Request, wanted: str) -> RenewOneOff:
     return RenewOneOff(wanted, start=True)
 
 
@@ -88,8 +84,3 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
 
 def _find(backend: Reader, request: Request, wanted: str) -> Task:
     return find_task(backend.store, wanted, get_deployer(request))
-
-
-def _check_level(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_10:
-        raise HttpError(501, "one-off tasks need feature level 10: upgrade all managers")

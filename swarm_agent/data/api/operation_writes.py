@@ -12,7 +12,7 @@ from swarm_agent.core.api.backend import Leader, Reader, get_unscoped
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Response, json_response
-from swarm_agent.core.objects import backup_choice, features
+from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.commands import (
     ListVolumeBackups,
     QueryVolumes,
@@ -190,7 +190,7 @@ async def _measure(backend: Reader, wanted: set[str]) -> dict[str, dict[str, int
 
     async def measure(node: Node) -> None:
         names = tuple(name for name in node.description.volumes if not wanted or name in wanted)
-        if names and managed.is_ready(node) and node.feature_level >= features.LEVEL_5:
+        if names and managed.is_ready(node):
             step = VolumeStep(id=backend.new_id(), action="measure", names=names)
             sizes[node.id] = (await dispatcher.query(node.id, step, MEASURE_TIMEOUT_S)).sizes
 

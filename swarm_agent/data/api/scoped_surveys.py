@@ -12,14 +12,14 @@ from swarm_agent.data.leader.parts import Surveys
 
 
 async def survey_paths(backend: Reader, paths: Sequence[str]) -> dict[str, PathSurvey]:
-    """Find out which nodes have these host paths. Needs feature level 10. Raises SwarmError."""
+    """Find out which nodes have these host paths. Raises SwarmError."""
     if isinstance(backend, ScopedBackend):  # only admins may examine the hosts' files
         return dict.fromkeys(paths, PathSurvey(unknown=tuple(node.id for node in backend.store.nodes.all())))
     return await get_unscoped(backend).manager.parts.get(Surveys).survey_paths(paths)
 
 
 async def survey_data(backend: Reader, query: DataQuery) -> dict[str, DataReport]:
-    """Return the nodes' reports by id. Needs feature level 11. Raises SwarmError."""
+    """Return the nodes' reports by id. Raises SwarmError."""
     if isinstance(backend, ScopedBackend):  # only admins may search the hosts' files
         return {}
     return await get_unscoped(backend).manager.parts.get(Surveys).survey_data(query)

@@ -17,7 +17,6 @@ import msgspec
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.writes import is_idle
 from swarm_agent.core.http.server import Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import (
     DataQuery,
     DataReport,
@@ -48,7 +47,7 @@ class SharedDataCheck:
         """Return whether the nodes were asked. Raises FailedPrecondition."""
         by_name = {spec.name or "": spec for spec in specs}
         mounts = [one for spec in by_name.values() for one in _list_mounts(spec) if one not in self._checked]
-        if not mounts or self._backend.store.feature_level < features.LEVEL_11:
+        if not mounts:
             return False
         reports = await scoped_surveys.survey_data(self._backend, DataQuery(mounts=tuple(mounts)))
         asked = {one.service: by_name[one.service] for one in mounts}

@@ -9,17 +9,15 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import ListVolumeBackups, StartVolumeOperation
 from swarm_agent.core.objects.durations import parse_duration
-from swarm_agent.core.objects.errors import Unimplemented
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy, parse_repository
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")  # Docker's rule
 _BACKUP_ID = re.compile(r"latest|[0-9a-f]{4,64}")
-_COPY_PREFIX = "copy:"  # an earlier release refuses it; it would ignore a new key, and restore a backup
+_COPY_PREFIX = "copy:"
 
 
 class DryRunVolumeRequest(Spec, frozen=True, kw_only=True):
@@ -42,7 +40,7 @@ class ForceVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
 
 
 class RemoveVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
-    """``From``: the node whose copy is deleted, if several have one of their own (feature level 12)."""
+    """``From``: the node whose copy is deleted, if several have one of their own."""
 
     source: str | None = msgspec.field(default=None, name="From")
 
@@ -82,9 +80,9 @@ class _RestoreRequest(ForceVolumeRequest, frozen=True, kw_only=True):
 class RestoreVolumeRequest(_RestoreRequest, frozen=True, kw_only=True):
     """``Backup``: latest, the id of a backup, or ``copy:`` and the ``ID`` of a kept copy.
 
-    ``OnlyLost``: refuse to replace healthy data, or to pass over a newer copy (feature level 13).
+    ``OnlyLost``: refuse to replace healthy data, or to pass over a newer copy.
     ``DespiteKept``: a volume that the swarm has set aside does not count as such a copy.
-    ``Group``: restore the kept copies of all volumes of its group (feature level 14).
+    ``Group``: restore the kept copies of all volumes of its group.
     """
 
     node: str | None = None
@@ -111,60 +109,50 @@ class RestoreStackRequest(_RestoreRequest, frozen=True, kw_only=True):
 R = TypeVar("R", bound=DryRunVolumeRequest)
 
 
-async def parse_move(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, MoveVolumeRequest)
+async def parse_move(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, MoveVolumeRequest)
     if not body.node:
         raise HttpError(400, "the field Node is required: name the node to move the volume to")
     return _build(wanted, "move", body, source=body.source or "")
 
 
-async def parse_stack_move(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    if backend.store.feature_level < features.LEVEL_12:
-        raise Unimplemented("moving a stack needs feature level 12: upgrade every manager")
-    body = await _read(backend, request, MoveStackRequest)
+async def parse_stack_move(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, MoveStackRequest)
     return StartVolumeOperation("", "move", body.node or "", dry_run=bool(body.dry_run), stack=wanted)
 
 
-async def parse_failover(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, FailoverVolumeRequest)
+async def parse_failover(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, FailoverVolumeRequest)
     try:
         return _build(wanted, "failover", body, max_loss=parse_duration(body.accept_loss or "0"))
     except ValueError as err:
         raise HttpError(400, f"accepted loss: {err}") from err
 
 
-async def parse_backup(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, VolumeOperationRequest)
-    if body.accept_size and backend.store.feature_level < features.LEVEL_11:
-        raise Unimplemented("accepting a backup's size needs feature level 11: upgrade every manager")
+async def parse_backup(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, VolumeOperationRequest)
     command = _build(wanted, "backup", body, accept_size=bool(body.accept_size))
     return msgspec.structs.replace(command, force=bool(body.new_repository))
 
 
-async def parse_rekey(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, RekeyVolumeRequest)
-    if backend.store.feature_level < features.LEVEL_6:
-        raise Unimplemented("changing a repository's keys needs feature level 6: upgrade every manager")
+async def parse_rekey(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, RekeyVolumeRequest)
     return msgspec.structs.replace(_build(wanted, "rekey", body), force=bool(body.remove_old))
 
 
-async def parse_verify(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, VerifyVolumeRequest)
-    if backend.store.feature_level < features.LEVEL_10:
-        raise Unimplemented("verifying a backup needs feature level 10: upgrade every manager")
+async def parse_verify(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, VerifyVolumeRequest)
     if body.backup and not _BACKUP_ID.fullmatch(body.backup):
         raise HttpError(
             400, f"backup {body.backup!r} is neither latest nor an id from swarmctl volume backups"
         )
-    if body.load and backend.store.feature_level < features.LEVEL_12:
-        raise Unimplemented("loading a dump in a verification needs feature level 12: upgrade every manager")
     return _build(wanted, "verify", body, backup_id=body.backup or "latest", load=bool(body.load))
 
 
-async def parse_restore(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, RestoreVolumeRequest)
+async def parse_restore(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, RestoreVolumeRequest)
     if body.backup and body.backup.startswith(_COPY_PREFIX):
-        return _build_copy_restore(backend, wanted, body, body.backup.removeprefix(_COPY_PREFIX))
+        return _build_copy_restore(wanted, body, body.backup.removeprefix(_COPY_PREFIX))
     if body.group:
         raise HttpError(
             400, "only kept copies are restored as a group: for backups, use swarmctl stack restore"
@@ -179,14 +167,12 @@ async def parse_restore(backend: Reader, request: Request, wanted: str) -> Start
         backup_id=backup_id,
         alone=bool(body.alone),
         backup_of=_check_name(body.backup_of or wanted),
-        **_parse_condition(backend, body),
+        **_parse_condition(body),
     )
 
 
-async def parse_stack_restore(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    if backend.store.feature_level < features.LEVEL_12:
-        raise Unimplemented("restoring a stack at once needs feature level 12: upgrade every manager")
-    body = await _read(backend, request, RestoreStackRequest)
+async def parse_stack_restore(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, RestoreStackRequest)
     if not body.volumes:
         raise HttpError(
             400, "the field Volumes is required: map each volume to latest or to the id of a backup"
@@ -201,20 +187,11 @@ async def parse_stack_restore(backend: Reader, request: Request, wanted: str) ->
         alone=bool(body.alone),
         stack=wanted,
         backup_ids={_check_name(name): parse_backup_id(id_) for name, id_ in body.volumes.items()},
-        **_parse_condition(backend, body),
+        **_parse_condition(body),
     )
 
 
-def require_restore_plans(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_13:  # the leader might ignore a part of the request
-        raise Unimplemented(
-            f"plans of restores and the field OnlyLost need feature level 13: {features.ADVICE}"
-        )
-
-
-def _parse_condition(backend: Reader, body: _RestoreRequest) -> dict[str, Any]:
-    if body.only_lost:
-        require_restore_plans(backend)
+def _parse_condition(body: _RestoreRequest) -> dict[str, Any]:
     return {"only_lost": bool(body.only_lost), "despite_kept": bool(body.despite_kept)}
 
 
@@ -224,11 +201,7 @@ def parse_backup_id(given: str | None) -> str:
     return given or ""
 
 
-def _build_copy_restore(
-    backend: Reader, name: str, body: RestoreVolumeRequest, copy: str
-) -> StartVolumeOperation:
-    if backend.store.feature_level < features.LEVEL_7:
-        raise Unimplemented("restoring a kept copy needs feature level 7: upgrade every manager")
+def _build_copy_restore(name: str, body: RestoreVolumeRequest, copy: str) -> StartVolumeOperation:
     if body.backup_of or body.repository or body.secret or body.env_secret:
         raise HttpError(
             400, "the restore of a kept copy takes no repository, secrets or name of another volume"
@@ -239,28 +212,23 @@ def _build_copy_restore(
         raise HttpError(400, f"{copy!r} is not the name or number of a kept copy: see swarmctl volume ls")
     if body.group and body.alone:
         raise HttpError(400, "Group and Alone exclude each other")
-    if body.group and backend.store.feature_level < features.LEVEL_14:  # the leader might ignore it
-        raise Unimplemented(f"restoring the kept copies of a group needs feature level 14: {features.ADVICE}")
     return _build(name, "restore", body, copy=copy, alone=bool(body.alone), whole_group=bool(body.group))
 
 
-async def parse_prune(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    return _build(wanted, "prune", await _read(backend, request, PruneVolumeRequest))
+async def parse_prune(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "prune", await _read(request, PruneVolumeRequest))
 
 
-async def parse_remove(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, RemoveVolumeRequest)
-    if body.source and backend.store.feature_level < features.LEVEL_12:  # the leader might ignore it
-        raise Unimplemented("the field From needs feature level 12: upgrade every manager")
+async def parse_remove(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(request, RemoveVolumeRequest)
     return _build(wanted, "remove", body, source=body.source or "")
 
 
-async def parse_cancel(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    return _build(wanted, "cancel", await _read(backend, request, ForceVolumeRequest))
+async def parse_cancel(_backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "cancel", await _read(request, ForceVolumeRequest))
 
 
-async def parse_list_backups(backend: Reader, request: Request, wanted: str) -> ListVolumeBackups:
-    _check_level(backend)
+async def parse_list_backups(_backend: Reader, request: Request, wanted: str) -> ListVolumeBackups:
     location = (request.query.get(key) for key in ("repository", "secret", "env-secret"))
     return ListVolumeBackups(_check_name(wanted), _parse_location(*location))
 
@@ -273,8 +241,7 @@ def _parse_location(repository: str | None, secret: str | None, env_secret: str 
     return BackupPolicy(repository=location, secret=secret or "", env_secret=env_secret or "")
 
 
-async def _read(backend: Reader, request: Request, kind: type[R]) -> R:
-    _check_level(backend)
+async def _read(request: Request, kind: type[R]) -> R:
     return normalise(parse_json(await request.body() or b"{}"), kind)
 
 
@@ -289,12 +256,3 @@ def _check_name(name: str) -> str:
     if not _NAME.fullmatch(name):
         raise HttpError(400, f"{name!r} is not a valid volume name")
     return name
-
-
-def _check_level(backend: Reader) -> None:
-    level = backend.store.feature_level
-    if level < features.LEVEL_5:  # the leader may not know the command
-        raise Unimplemented(
-            f"operations on volumes need feature level 5, and this swarm is at level {level}: "
-            "upgrade every manager"
-        )

@@ -463,7 +463,7 @@ def _add_record(
     if reading := volume.verification:
         progress = live.progress.get(verification.make_step_id(reading))
         view = replace(view, verification=_show_operation(store, reading, progress))
-    if managed.has_level_7(store) and managed.is_lost(store, volume):  # no copy is restorable below it
+    if managed.is_lost(store, volume):
         view = replace(view, newer_copy=_show_newer_copy(store, volume))
     if found := switchover.choose(store, volume, policy, now):
         host = managed.get_hostname(store, found.node_id) if found.node_id else ""

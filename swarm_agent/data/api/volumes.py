@@ -11,16 +11,13 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import QueryVolumes, SelectVolumeCopy
-from swarm_agent.core.objects.errors import SwarmError, Unimplemented
+from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.rpc.messages import Order
-from swarm_agent.core.store import Store
 from swarm_agent.data.api.volume_views import LiveVolumes, SwarmVolumeView, list_volumes
-from swarm_agent.data.map import claims
 
 LEADER_TIMEOUT_S = 8.0
 
@@ -39,7 +36,7 @@ async def load_volumes(backend: Reader, name: str = "", *, sizes: bool = False) 
     """With progress and sizes if the leader responds. ``name``: measure only this volume."""
     store, live = backend.store, LiveVolumes()
     wanted = sizes or any(volume.operation or volume.verification for volume in store.volumes.all())
-    if wanted and store.feature_level >= features.LEVEL_5 and not backend.leaderless_s():
+    if wanted and not backend.leaderless_s():
         with contextlib.suppress(SwarmError, TimeoutError):
             async with asyncio.timeout(LEADER_TIMEOUT_S):
                 reply = await backend.ask_leader(Order(QueryVolumes(name, sizes), ""))
@@ -64,23 +61,13 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
     raise HttpError(404, f"volume {wanted} not found")
 
 
-async def parse_use(backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
+async def parse_use(_backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
     body = normalise(parse_json(await request.body()), UseVolumeRequest)
     if not body.node:
         raise HttpError(400, "the field Node is required: name the node whose copy to use")
-    _check_level(backend.store)
     return SelectVolumeCopy(wanted, body.service or "", body.slot, body.node, bool(body.allow_empty))
 
 
-async def parse_accept(backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
+async def parse_accept(_backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
     body = normalise(parse_json(await request.body() or b"{}"), AcceptVolumeRequest)
-    _check_level(backend.store)
     return SelectVolumeCopy(wanted, body.service or "", body.slot)
-
-
-def _check_level(store: Store) -> None:
-    if not claims.is_enabled(store):  # the leader may not know the command
-        raise Unimplemented(
-            f"volume tracking needs feature level 4, and this swarm is at level {store.feature_level}: "
-            "upgrade every manager"
-        )

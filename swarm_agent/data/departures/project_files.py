@@ -1,6 +1,6 @@
 """Makes the volume of a project's file or folder again on another node, if no task has changed it. Pure.
 
-A volume leaves a node that is down or drained if all of these hold (feature level 12):
+A volume leaves a node that is down or drained if all of these hold:
 
 1. Every service that mounts it also carries its files, and none declares it as data.
 2. Its node last reported that it equals those files. Without a report, it counts as changed.

@@ -1,8 +1,9 @@
 """Decides which tasks run under their node's lease because they write a volume that fails over automatically.
 
 1. A task needs the lease if it writes to such a volume on its owner. A strict singleton has one anyway.
-2. It cannot get one below feature level 12, or with the host's process ids, because its processes could
-   then outlive its container. Its volume does not fail over automatically while it may run.
+2. It cannot get one on a node of a refused release, which may ignore it, or with the host's process ids,
+   because its processes could then outlive its container. Its volume does not fail over automatically while
+   it may run.
 3. A new task gets the lease in the write that assigns it, so it never starts without.
 4. A task that is already assigned is asked to take it, and counts as leased once its node reports that.
    Each request has its own number, so that a late report of an earlier request confirms nothing.
@@ -86,10 +87,8 @@ def _should_be_leased(view: View, task: Task) -> bool:
 
 def _find_obstacle(view: View, task: Task) -> str:
     node, revision = view.nodes.get(task.node_id), view.revisions.get(task.revision_id)
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
-        return f"the swarm is below feature level {features.LEVEL_12}: upgrade every manager"
-    if node is not None and node.feature_level < features.LEVEL_12:
-        return f"{node.description.hostname} is below feature level {features.LEVEL_12}: upgrade it"
+    if node is not None and features.is_too_old(node) and not task.lease:
+        return features.describe_too_old(node)
     if revision is not None and revision.host_pid:
         return "it shares the host's process ids. Remove that setting, or mount the volume read-only"
     return ""

@@ -1,12 +1,11 @@
 """What the owner of a replicated volume reports about its engine, its pool and its host. Pure.
 
-A heartbeat shows only that an agent runs. Below feature level 13, none of these reports counts.
+A heartbeat shows only that an agent runs. The reports count only for replicated volumes.
 """
 
 from __future__ import annotations
 
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.pool_records import MISSING, UNREADABLE, PoolState
 from swarm_agent.core.objects.stored.records import Node
@@ -14,13 +13,8 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
 
 
-def is_tracked(view: View, volume: ManagedVolume) -> bool:
-    """Return whether the swarm keeps evidence about a volume's owner and writers."""
-    return volume.replicated and view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13
-
-
 def _find_owner(view: View, volume: ManagedVolume) -> Node | None:
-    return view.nodes.get(volume.owner) if is_tracked(view, volume) else None
+    return view.nodes.get(volume.owner) if volume.replicated else None
 
 
 def _get_pool(view: View, volume: ManagedVolume) -> PoolState:

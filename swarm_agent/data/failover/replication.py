@@ -181,7 +181,7 @@ class ReplicationPass:
         due = max(compute_due_time(s, self._policy.interval, current=current) for s in standbys)
         if writes.is_replication_urgent(tx.view, unit, standbys[0]):
             due = min(due, standbys[0].failed_at + URGENT_RETRY)
-        elif owners.is_tracked(tx.view, unit[0]) and is_shutting_down(tx.view.nodes.get(node_id)):
+        elif unit[0].replicated and is_shutting_down(tx.view.nodes.get(node_id)):
             return  # after an attempt, a former owner would stay the standby for STANDBY_TIMEOUT
         if self._is_due(due):
             operation = VolumeOperation(id=tx.new_id(), kind="replicate", target=node_id, automatic=True)

@@ -1,4 +1,4 @@
-"""Undoes a failover whose tasks cannot start, if that certainly loses nothing (feature level 14). Pure.
+"""Undoes a failover whose tasks cannot start, if that certainly loses nothing. Pure.
 
 1. Only an automatic failover that lost no write and emptied no volume records its ``source``.
 2. The source is forgotten once a writer has started, or any other operation has tried to replace the data.
@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import at_work
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
@@ -29,11 +28,6 @@ from swarm_agent.data.operations.steps import RULES
 from swarm_agent.data.placement import fit
 
 STEPS = ("stop", "seal", "compare", "compare-source", "return")
-
-
-def is_supported(view: View, *node_ids: str) -> bool:
-    levels = (node.feature_level if node else 0 for node in (view.cluster, *map(view.nodes.get, node_ids)))
-    return min(levels) >= features.LEVEL_14
 
 
 def get_undoable(volume: ManagedVolume) -> VolumeOperation | None:

@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, static_refusal
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, VolumePolicy
@@ -69,7 +68,7 @@ def list_suitable(view: View, services: Iterable[Service], nodes: Iterable[Node]
 
 
 def has_pool(node: Node) -> bool:
-    return "btrfs" in node.description.volume_tools and node.feature_level >= features.LEVEL_12
+    return "btrfs" in node.description.volume_tools
 
 
 def count_managers(nodes: Iterable[Node]) -> int:
@@ -189,8 +188,6 @@ def _find_lacking_pools(spec: ServiceSpec, needed: int, nodes: list[Node]) -> tu
 def _list_pool_steps(nodes: Sequence[Node], wanted: int) -> Iterator[str]:
     if len(nodes) < wanted:
         yield f"give the swarm at least {wanted} active hosts"
-    if old := [node for node in nodes if node.feature_level < features.LEVEL_12]:
-        yield f"upgrade the agent of {join_hosts(old)} with the playbook swarm.cluster.upgrade"
     if off := [node for node in nodes if not node.description.volume_tools]:
         yield f"swarm_agent_volumes: true  # in group_vars/all.yml; missing on {join_hosts(off)}"
     if bare := [node for node in nodes if "btrfs" not in node.description.volume_tools]:

@@ -1,4 +1,4 @@
-"""Keeps a volume's record in agreement with the pools of its standbys (feature level 13). Pure.
+"""Keeps a volume's record in agreement with the pools of its standbys. Pure.
 
 Either side can go back in time. Each surveyed node besides the owner therefore gets the record's account of
 its snapshots. If its pool differs, it reports what it has, and deletes nothing until the account is correct.
@@ -47,7 +47,7 @@ def find_expected(volume: ManagedVolume, node_id: str) -> ExpectedSnapshots | No
 
 def reconcile(view: View, volume: ManagedVolume) -> ManagedVolume:
     """Open an account for each surveyed node, and apply the rules above to the nodes' reports."""
-    surveyed = volume.surveyed if owners.is_tracked(view, volume) else ()
+    surveyed = volume.surveyed if volume.replicated else ()
     offered = {n: volume.offered.get(n, (volume.last_snapshot,)) for n in surveyed if n != volume.owner}
     volume = replace(volume, offered=offered)
     for node in filter(None, map(view.nodes.get, offered)):

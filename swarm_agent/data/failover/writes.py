@@ -45,7 +45,7 @@ def is_leased(view: View, volume: ManagedVolume) -> bool:
 def may_continue(view: View, volume: ManagedVolume) -> bool:
     """Return whether writers keep running if their owner is only cut off, so that the loss has no limit."""
     is_down = bool(lost_node(view.nodes.get(volume.owner)))
-    return owners.is_tracked(view, volume) and is_down and not is_leased(view, volume)
+    return volume.replicated and is_down and not is_leased(view, volume)
 
 
 def has_lapsed(view: View, volume: ManagedVolume, now: int) -> bool:
@@ -61,7 +61,7 @@ def record(view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
         lost_at=(volume.lost_at or now) if is_lost else 0,
         broken_at=(volume.broken_at or now) if owners.describe_fault(view, volume) else 0,
     )
-    if not owners.is_tracked(view, volume):
+    if not volume.replicated:
         return volume
     writing = list_writing(view, volume)
     if not is_leased(view, volume):
@@ -149,7 +149,7 @@ def is_replication_urgent(view: View, unit: Sequence[ManagedVolume], standby: Vo
 
 def delays_shutdown(view: View, volume: ManagedVolume) -> bool:
     """Return whether the owner's host should wait for a last snapshot before it turns off."""
-    if not owners.is_tracked(view, volume) or volume.lost_at or not owners.can_send(view, volume):
+    if not volume.replicated or volume.lost_at or not owners.can_send(view, volume):
         return False
     unit = managed.list_unit(view, volume)
     return any(needs_last_snapshot(view, unit, standby) for standby in managed.list_promotable(view, volume))

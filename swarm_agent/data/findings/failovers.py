@@ -130,7 +130,7 @@ def _find_kept(volume: ManagedVolume) -> KeptCopy | None:
     if result is None or result.error:
         return None
     later = (copy for copy in volume.copies if copy.name and copy.at >= result.finished_at)
-    # A move back renames the copy. Below feature level 14, only its time identifies it.
+    # A move back renames the copy. Without a former owner, as of an emptied volume, its time identifies it.
     former = result.former_owner
     own = (c for c in later if (c.node_id == former if former else c.at == result.finished_at))
     kept = next((copy for copy in own if copy.node_id != result.target), None)

@@ -375,7 +375,7 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
     if known and known.other_writer and known.location == backup.repository:
         other = backup_choice.describe(known.other_writer)
         yield "BACKUP_SECOND_WRITER", f'another swarm has stored volume "{volume.id}", as backup {other}'
-    if first_backups.is_missing(view, volume, backup):
+    if first_backups.is_missing(volume, backup):
         yield "VOLUME_BACKUP_MISSING", f'volume "{volume.id}" has no backup in its repository yet'
     is_suspended = backup_schedule.is_suspended(view, volume.id, backup, now)
     if not is_suspended and backup_schedule.is_overdue(volume, backup, now):

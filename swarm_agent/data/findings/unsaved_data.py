@@ -15,8 +15,7 @@ from swarm_agent.status.findings import Finding, finding
 def find_problems(
     view: View, service: Service, images: Mapping[str, ImageFacts] | None = None
 ) -> Iterator[Finding]:
-    """Below feature level 11, there would be no label to end the finding."""
-    if not backups.has_level_11(view) or not coverage.uses_backups(view):
+    if not coverage.uses_backups(view):
         return
     for store in coverage.list_stores(view, service, images):
         if store.problem and not store.is_read_only and managed.is_first_writer(view, service, store.volume):

@@ -13,7 +13,7 @@ from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.dispatcher.hostnames import get_assigned
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.host_name_records import SlotHostName
-from swarm_agent.core.objects.stored.records import Cluster, Node, Service
+from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.store import Change
 from swarm_agent.data.host_names import slots
 
@@ -25,7 +25,7 @@ class HostNameController(PerServiceController):
     """Reconciles the records of one slot."""
 
     kind = KeyKind.HOST_NAME
-    watches = (Cluster, Node, Service)
+    watches = (Node, Service)
     early = True  # before the tasks that it reads are reaped
 
     def everything(self) -> Iterable[Wanted]:
@@ -33,12 +33,12 @@ class HostNameController(PerServiceController):
         return keys + self._list_cleanup()
 
     def _is_concerned(self, service: Service | None) -> bool:
-        if service is None or not slots.is_stored(self.store):
+        if service is None:
             return False
         return _needs_name(service) or self.store.tables[SlotHostName].has("service", service.spec.name)
 
     def _list_keys(self, service: Service | None) -> list[Key]:
-        if service is None or not slots.is_stored(self.store):
+        if service is None:
             return []
         if not (defaults.container(service.spec.task_template).mounts or service.kept_paths):
             return []
@@ -53,8 +53,6 @@ class HostNameController(PerServiceController):
         old, new = change.old, change.new
         if old is None:
             return ()
-        if isinstance(old, Cluster):
-            return self.everything() if new and old.feature_level != new.feature_level else ()
         if new is None:
             return self._list_cleanup()
         if isinstance(old, Node) or (old.spec is new.spec and old.kept_paths == new.kept_paths):
@@ -63,10 +61,6 @@ class HostNameController(PerServiceController):
         keys = self._list_keys(new) if is_due else []
         before, after = (defaults.container(one.spec.task_template).mounts for one in (old, new))
         return keys if before == after else keys + self._list_cleanup()
-
-    @property
-    def heeds_tasks(self) -> bool:
-        return slots.is_stored(self.store)
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
         task = change.new

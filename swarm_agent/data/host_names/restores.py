@@ -51,8 +51,6 @@ def list_for_backup(view: View, volume: ManagedVolume) -> dict[str, str]:
 
 def list_restored(view: View, name: str, operation: VolumeOperation, now: int) -> list[SlotHostName]:
     """Return the records to store when a restore has installed its data."""
-    if not slots.is_stored(view):
-        return []
     users = (u for u in data_map.list_writers(view, name) if not defaults.is_job(u.service.spec))
     writers = {_identify(view, user, operation.target): user for user in users}
     if writers:

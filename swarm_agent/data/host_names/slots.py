@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.dispatcher.hostnames import get_assigned
-from swarm_agent.core.objects import features, lasting_data, registries, volumes
+from swarm_agent.core.objects import lasting_data, registries, volumes
 from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED
@@ -34,10 +34,6 @@ class NamedSlot(NamedTuple):
 
     def make_id(self, data: str) -> str:
         return f"{self.service}/{self.node or self.slot}/{data}"
-
-
-def is_stored(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_12
 
 
 def identify(view: View, task: Task) -> NamedSlot:

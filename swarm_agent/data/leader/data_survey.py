@@ -1,4 +1,4 @@
-"""Sends a query about data outside the swarm to all nodes, and collects their reports (feature level 11)."""
+"""Sends a query about data outside the swarm to all nodes, and collects their reports."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from msgspec.structs import asdict, replace
 
 from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.dispatcher.node_session import NodeSession
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Part
 from swarm_agent.core.objects.data_surveys import MAX_REPORTED, DataQuery, DataReport
 from swarm_agent.core.objects.enums import NodeState
@@ -30,12 +29,12 @@ class DataSurveyor:
         self._waiting: dict[tuple[str, str], asyncio.Future[DataReport]] = {}  # by node and request
 
     async def survey(self, query: DataQuery) -> dict[str, DataReport]:
-        """Return the reports by node id. Nodes that are down or too old have none."""
+        """Return the reports by node id. Nodes that are down have none."""
         loop, number = asyncio.get_running_loop(), next(self._numbers)
         reports: dict[str, asyncio.Future[DataReport]] = {
             node.id: loop.create_future()
             for node in self._store.nodes.all()
-            if node.status.state != NodeState.DOWN and node.feature_level >= features.LEVEL_11
+            if node.status.state != NodeState.DOWN
             if not query.nodes or node.id in query.nodes
         }
         began, factor, asked = loop.time(), 1, set()
@@ -44,7 +43,7 @@ class DataSurveyor:
                 for session in filter(None, map(self._sessions.get, pending)):
                     factor = max(factor, session.timeout_factor)
                     key = session.node_id, f"{session.id}.{number}"
-                    if key not in asked and session.level >= features.LEVEL_11:
+                    if key not in asked:
                         asked.add(key)
                         self._waiting[key] = reports[session.node_id]
                         session.tell(DataWanted(key[1], query))

@@ -1,4 +1,4 @@
-"""Records in advance until when the owner of a volume may be granted leases (feature level 13).
+"""Records in advance until when the owner of a volume may be granted leases.
 
 Leases are not in the log. Without this limit, a leader that is elected after a blackout would have to assume
 that the writers had run all the time. ``docs/design/fencing.md`` has the argument.
@@ -17,7 +17,7 @@ from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import Group, Put, Store
-from swarm_agent.data.failover import leasing, owners, writes
+from swarm_agent.data.failover import leasing, writes
 
 log = logging.getLogger(__name__)
 
@@ -59,7 +59,7 @@ class LeaseHorizon:
     def _needs_limit(self, volume: ManagedVolume) -> bool:
         """A single manager leads even with a full disk, and must then still grant leases."""
         store = self._store
-        is_automatic = owners.is_tracked(store, volume) and leasing.fails_over(store, volume.id)
+        is_automatic = volume.replicated and leasing.fails_over(store, volume.id)
         managers = sum(node.role == "manager" for node in store.nodes.all())
         return is_automatic and managers > 1 and writes.is_leased(store, volume)
 

@@ -13,7 +13,6 @@ from swarm_agent.core.control.loop import Propose
 from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.dispatcher.extensions import SessionPart
 from swarm_agent.core.dispatcher.node_session import NodeSession
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.labels.host_paths import list_parents
 from swarm_agent.core.objects.spec import defaults
@@ -131,7 +130,7 @@ class PathTracker(SessionPart):
         for session in sessions:
             create = tuple(record.id for record in creating if session.node_id in record.creating)
             last = session.paths_wanted
-            if session.level >= features.LEVEL_10 and (again or (paths, create) != (last.paths, last.create)):
+            if again or (paths, create) != (last.paths, last.create):
                 session.paths_wanted = PathsWanted(f"{session.id}.{next(self._numbers)}", paths, create)
                 session.paths_due = True
                 session.tell(session.paths_wanted)
@@ -172,9 +171,8 @@ def add_writers(record: HostPath, services: Iterable[Service]) -> HostPath:
 
 def apply_states(record: HostPath, nodes: Mapping[str, Node], reported: Mapping[str, PathState]) -> HostPath:
     """Return the record with the nodes' reports. A node that is down has to report again."""
-    unchecked = {id_ for id_, node in nodes.items() if 0 < node.feature_level < features.LEVEL_10}
     merged = {**record.absent, **dict.fromkeys(record.present, _PRESENT), **reported}
-    valid = {id_ for id_, node in nodes.items() if node.status.state != NodeState.DOWN} - unchecked
+    valid = {id_ for id_, node in nodes.items() if node.status.state != NodeState.DOWN}
     states = {id_: merged[id_] for id_ in sorted(merged.keys() & valid)}
     present = {id_: nodes[id_].description.hostname for id_, state in states.items() if state == _PRESENT}
     unmounted = {id_: nodes[id_].description.hostname for id_, state in states.items() if state.unmounted}
@@ -183,7 +181,7 @@ def apply_states(record: HostPath, nodes: Mapping[str, Node], reported: Mapping[
         record,
         present=tuple(present),
         absent={id_: state for id_, state in states.items() if id_ not in present},
-        unchecked=tuple(sorted(unchecked)),
+        unchecked=(),
         seen={id_: name for id_, name in (record.seen | present | unmounted).items() if id_ not in forgotten},
         creating=tuple(
             id_

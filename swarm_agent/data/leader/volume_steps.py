@@ -15,7 +15,6 @@ from swarm_agent.core.control.tasks import same_for_tasks
 from swarm_agent.core.dispatcher import assignments, claims
 from swarm_agent.core.dispatcher.extensions import SessionPart
 from swarm_agent.core.dispatcher.node_session import NodeSession
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.gotemplate import TemplateError
 from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
@@ -58,8 +57,7 @@ def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> Vol
     step = replace(step, former_passwords=backups.list_former_passwords(store, backup))
     step = replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
     step = replace(step, read_only=rehearsal.is_active(store))
-    owner = backups.build_owner(store, step.backup_of or step.volume)
-    step = replace(step, owner=owner if owner.lineage else None)  # it has none below feature level 11
+    step = replace(step, owner=backups.build_owner(store, step.backup_of or step.volume))
     source = store.volumes.get(step.backup_of or step.volume)
     return (
         replace(step, damaged_backups=verification.get_health(source, backup).damaged_backups)
@@ -95,7 +93,7 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
 def _prepare_standby(store: Store, node_id: str) -> Iterator[VolumeStep]:
     """A failover must not wait for a registry. The id changes every hour, so a removed image returns."""
     own = {v.id: s for v in store.volumes.all() for s in v.standbys if s.node_id == node_id and s.snapshot}
-    if images := _list_images(store, own, node_id):
+    if images := _list_images(store, own):
         hour = max(standby.snapshot for standby in own.values()) // defaults.HOUR
         services = {user.service.id: user.service for user in data_map.list_group_users(store, own)}
         paths = tuple(sorted({path for one in services.values() for path in fit.list_plain_binds(one)}))
@@ -103,11 +101,9 @@ def _prepare_standby(store: Store, node_id: str) -> Iterator[VolumeStep]:
         yield VolumeStep(id=f"images-{hour}-{digest}", action="image", other_images=images, names=paths)
 
 
-def _list_images(store: Store, names: Iterable[str], node_id: str) -> dict[str, tuple[str, ...]]:
+def _list_images(store: Store, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
     """The images of the services that would follow these volumes to a node, with their logins."""
-    node, images = store.nodes.get(node_id), {}
-    if node is None or node.feature_level < features.LEVEL_12:
-        return {}
+    images = {}
     for user in {user.service.id: user for user in data_map.list_group_users(store, names)}.values():
         for image in fit.list_images(store, user.service):
             logins = assignments.list_logins(store, user.service, sketch_task(user.service, user.slot))
@@ -138,10 +134,10 @@ def _build_step(
         replicated=volume.replicated,
         snapshot=operation.snapshot,
         retain=tuple(sorted((retain | kept) - {0})),
-        protected=tuple(sorted((running | kept) - {0})) if serves and managed.has_level_7(store) else (),
+        protected=tuple(sorted((running | kept) - {0})) if serves else (),
         names=operation.group,
         existing="keep" if operation.kind == "replicate" else operation.existing,
-        is_new_node=_is_new_node(store, volume, operation, node_id),
+        is_new_node=_is_new_node(volume, operation, node_id),
         keep_as=operations.make_kept_name(volume, operation),
         backup_id=operation.backup_id,
         backup_of=operation.backup_of,
@@ -170,13 +166,13 @@ def _build_step(
     if name in ("image", "fetch", "clone"):
         step = _add_writer(store, step, node_id)
     if name == "image":
-        step = replace(step, other_images=_list_images(store, [volume.id], node_id))
+        step = replace(step, other_images=_list_images(store, [volume.id]))
     if name == "clone" and operation.copy is not None:
         return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
     if name == "check" and outside_data.is_supported(store, volume):
         step = replace(step, inspects=True, container=managed.find_container(store, volume))
     if name == "lookup":
-        step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(store, volume))
+        step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(volume))
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)
@@ -185,9 +181,8 @@ def _build_step(
     return step
 
 
-def _is_new_node(store: Store, volume: ManagedVolume, operation: VolumeOperation, node_id: str) -> bool:
-    node = store.nodes.get(node_id)
-    if operation.kind != "restore" or node is None or node.feature_level < features.LEVEL_11:
+def _is_new_node(volume: ManagedVolume, operation: VolumeOperation, node_id: str) -> bool:
+    if operation.kind != "restore":
         return False
     return node_id not in (volume.owner, *(copy.node_id for copy in volume.copies if copy.name == volume.id))
 
@@ -199,7 +194,7 @@ def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
     for user in [found[0]] if found else data_map.list_writers(store, name):
         image = defaults.container(user.service.spec.task_template).image or ""
         logins = assignments.list_logins(store, user.service, sketch_task(user.service, user.slot))
-        if node is not None and node.feature_level >= features.LEVEL_11:
+        if node is not None:
             step = replace(
                 step, writer=_describe_writer(user, node, name, managed.find_host_path(store, name))
             )
@@ -210,8 +205,6 @@ def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
 def _add_load(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
     """Add what a restore would get, and the paths that the scratch container lacks."""
     found, volume = managed.find_backup_writer(store, step.volume), store.volumes.get(step.volume)
-    if not dump_loads.can_load(store, node_id):
-        return step
     step = dump_loads.add_limits(store, replace(_add_writer(store, step, node_id), loads=True))
     if found is None or volume is None or step.writer is None:
         return step
@@ -254,20 +247,13 @@ def _bound(place: OutsideData) -> OutsideData:
     return replace(place, **texts)
 
 
-def _bound_backup(backup: VolumeBackup, level: int) -> VolumeBackup:
-    backup = replace(backup, fallback=claims.line(backup.fallback) if level >= features.LEVEL_13 else "")
-    texts = {field: claims.line(getattr(backup, field)) for field in ("id", "history", "host", "shrunk_from")}
+def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
+    fields = ("id", "history", "host", "shrunk_from", "fallback")
+    texts = {field: claims.line(getattr(backup, field)) for field in fields}
     backup = replace(backup, former_size=min(max(backup.former_size, 0), (1 << 63) - 1))
     if backup.instant is not None:
         backup = replace(backup, instant=replace(backup.instant, reason=claims.line(backup.instant.reason)))
     return replace(backup, at=min(max(backup.at, 0), (1 << 63) - 1), **texts)
-
-
-def _limit_to_level(step: VolumeStep, backup: VolumeBackup) -> VolumeBackup:
-    """Below feature level 11, where a step has no owner, a record must not show that a backup has shrunk."""
-    if step.action == "list-backups" or step.owner:
-        return backup
-    return replace(backup, shrunk_from="", former_size=0, is_empty=False)
 
 
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
@@ -373,7 +359,7 @@ class VolumeDispatcher(SessionPart):
             session.touch()
 
     def collect_messages(self, session: NodeSession) -> list[VolumeSteps]:
-        if not session.volumes_dirty or session.level < features.LEVEL_5:
+        if not session.volumes_dirty:
             return []
         session.volumes_dirty = False
         queries = (step for node_id, step, _ in self._queries.values() if node_id == session.node_id)
@@ -388,8 +374,8 @@ class VolumeDispatcher(SessionPart):
     def _describe_standbys(self, session: NodeSession) -> VolumeSteps:
         """Return the message without its steps."""
         store = self._store
-        volumes = list(store.volumes.all()) if session.level >= features.LEVEL_13 else []
-        own = [one for one in volumes if one.owner == session.node_id and owners.is_tracked(store, one)]
+        volumes = list(store.volumes.all())
+        own = [one for one in volumes if one.owner == session.node_id and one.replicated]
         confirmed = {one.id: number for one in own if (number := owners.get_confirmed(one))}
         expected = {v.id: one for v in volumes if (one := standby_pools.find_expected(v, session.node_id))}
         kept = (
@@ -408,13 +394,12 @@ class VolumeDispatcher(SessionPart):
         return True
 
     async def _receive_reports(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
-        level = self._store.feature_level
         for raw in reports:
             step = (session.volume_steps or {}).get(raw.id)
             if step is None:
                 continue
-            stored = tuple(_limit_to_level(step, _bound_backup(one, level)) for one in raw.backups)
-            other = _bound_backup(raw.other_writer, level) if raw.other_writer and step.owner else None
+            stored = tuple(map(_bound_backup, raw.backups))
+            other = _bound_backup(raw.other_writer) if raw.other_writer else None
             report = replace(raw, error=claims.line(raw.error), backups=stored)
             report = replace(report, other_writer=other and backups.summarize(other))
             report = replace(

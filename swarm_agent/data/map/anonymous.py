@@ -22,6 +22,6 @@ def _is_unwanted(view: View, volume: AnonymousVolume) -> bool:
     if service is None:
         return volume.is_set_aside
     spec = service.spec
-    # Not ``kept_paths``, which are empty while one of the service's tasks has an older agent.
+    # Not ``kept_paths``, which are empty while a task of the service is on a node of the previous release.
     kept = kept_volumes.list_unkept(spec.labels, spec.task_template, service.image_paths)
     return volume.path not in (*kept, *kept_volumes.list_kept(spec.name, spec.task_template))

@@ -17,7 +17,7 @@ from swarm_agent.core.control.slot_volumes import (
     list_ran,
     waits_for_data,
 )
-from swarm_agent.core.control.tasks import get_mounts, lost_node, stores_causes
+from swarm_agent.core.control.tasks import get_mounts, lost_node
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.databases.directories import is_server
@@ -39,11 +39,7 @@ from swarm_agent.core.store import View, slot_index_key
 MAX_PREVIOUS = 8  # copies per claim
 
 
-def is_enabled(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_4
-
-
-def _has_level_15(view: View) -> bool:
+def _is_upgraded(view: View) -> bool:
     return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
@@ -241,12 +237,11 @@ def _was_moved(task: Task, name: str) -> bool:
     return any(name in (one.volumes or decoder.decode_volume_names(one.text)) for one in warnings)
 
 
-def make_warning(view: View, warnings: Mapping[str, str]) -> tuple[Reason, ...]:
+def make_warning(warnings: Mapping[str, str]) -> tuple[Reason, ...]:
     """Return the reason that warns of empty or older copies, if any. ``warnings``: by volume, or "" each."""
     names = tuple(name for name, text in warnings.items() if text)
     text = "; ".join(warnings[name] for name in names)
-    stored = names if stores_causes(view) else ()
-    return (Reason(code=VOLUME_MOVED, nodes=0, text=text, volumes=stored),) if names else ()
+    return (Reason(code=VOLUME_MOVED, nodes=0, text=text, volumes=names),) if names else ()
 
 
 def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
@@ -279,7 +274,7 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
     # stays set when the name reappears: preparing the next task creates an empty volume
     deleted = claim.current.deleted or (claim.confirmed and not exists)
     current = replace(make_copy(view, node.id), deleted=deleted)
-    abandoned = _is_abandoned(node, name) and _has_level_15(view)  # the claim outlasts the node's record
+    abandoned = _is_abandoned(node, name) and _is_upgraded(view)  # the claim outlasts the node's record
     return replace(claim, current=current, confirmed=claim.confirmed or exists, abandoned=abandoned)
 
 

@@ -30,7 +30,6 @@ from typing import Literal
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, live, lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
@@ -330,7 +329,7 @@ def find_policy(view: View, name: str) -> VolumePolicy | None:
     policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
     may_move = bool(writers) and groups.is_in_use(view) and not backup_scope.is_path_volume(name)
     if may_move and (common := _combine_policies(view, frozenset(list_group(view, name)))):
-        if _find_split(view, name) and view.cluster and view.cluster.feature_level >= features.LEVEL_12:
+        if _find_split(view, name):
             return None
         policy = VolumePolicy(on_drain=common.on_drain) if groups.is_opted_out(name, writers) else common
     return None if policy is None or is_split(view, name, writers) else policy
@@ -343,7 +342,7 @@ def _combine_policies(view: View, names: frozenset[str]) -> VolumePolicy | None:
 
 
 def is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:
-    return sharing.allows_several(view, writers) and bool(sharing.find_split(view, name, writers))
+    return sharing.allows_several(writers) and bool(sharing.find_split(view, name, writers))
 
 
 def wants_standbys(view: View, name: str) -> bool:

@@ -16,7 +16,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.scheduler.feasibility import local_volumes, options_of
 from swarm_agent.core.control.tasks import at_work, group_by_slot
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import (
     list_local_data,
     list_local_mounts,
@@ -95,8 +94,6 @@ def is_scattered(view: View, spec: ServiceSpec) -> bool:
     """Return whether several nodes have the replicas' volumes, or no single node can run all on them."""
     if defaults.replicas(spec) <= 1 or not shares_one_copy(spec):
         return False
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
-        return True
     names = {mount.source for mount in list_local_mounts(spec)}  # read-only ones bind too
     holders = [node for node in view.nodes.all() if not names.isdisjoint(node.description.volumes)]
     return len(holders) > 1 or not any(suits_all_replicas(spec, one) for one in holders or view.nodes.all())
@@ -185,7 +182,7 @@ def _list_written_paths(service: Service) -> list[str]:
 def list_members(view: View, services: Iterable[Service]) -> list[Service]:
     """Return the members of the home of these services; none if they have no home."""
     first = next((one for one in services if is_member(view, one)), None)
-    if first is None or view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
+    if first is None:
         return []
     others = (one for one in list_related(view, first) if is_member(view, one))
     members = list(islice(others, MAX_MEMBERS + 1))
@@ -234,7 +231,7 @@ def list_sharing(view: View, stack: str, own: Revision) -> list[Revision]:
     # The record of a volume that allows only one writer decides where its users run. A job may have
     # ended before there is one.
     specs = [one.spec for users in joined.values() for one in users]
-    has_one_writer = any(sharing.demands_one_writer(view, spec) for spec in specs)
+    has_one_writer = any(sharing.demands_one_writer(spec) for spec in specs)
     if len(ids) > MAX_MEMBERS or (has_one_writer and not any(map(defaults.is_job, specs))):
         return [own]
     return [revisions[service_id] for service_id in ids]

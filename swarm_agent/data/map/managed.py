@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from swarm_agent.core.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node, runs_under_lease, stopped
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
@@ -37,9 +36,8 @@ def is_first_writer(view: View, service: Service, name: str) -> bool:
 
 
 def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
-    """The volumes of the group that fail over from one instant, by name. Below level 7, each is alone."""
-    is_alone = not has_level_7(view) or is_opted_out(view, volume.id)
-    names = () if is_alone else data_map.list_group(view, volume.id)[1:]
+    """The volumes of the group that fail over from one instant, by name."""
+    names = () if is_opted_out(view, volume.id) else data_map.list_group(view, volume.id)[1:]
     others = (v for v in map(view.volumes.get, names) if v and v.epoch and not is_opted_out(view, v.id))
     return sorted((volume, *others), key=lambda member: member.id)
 
@@ -47,14 +45,6 @@ def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
 @remember
 def is_opted_out(view: View, name: str) -> bool:
     return groups.is_opted_out(name, data_map.list_writers(view, name))
-
-
-def has_level_12(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_12
-
-
-def has_level_7(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_7
 
 
 def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
@@ -147,7 +137,7 @@ def _group_unfinished(view: View, node_id: str) -> Mapping[str, Sequence[Task]]:
 
 def stops_global_task(view: View, volume: ManagedVolume, task: Task) -> bool:
     """Whether a hold applies to a global service's task. It cannot follow a move, so that leaves it alone."""
-    if task.preset != volume.owner or not backups.has_level_11(view):
+    if task.preset != volume.owner:
         return False
     kind = volume.operation.kind if volume.operation else "backup"
     return kind == "restore" or (kind == "backup" and not get_mounts(view, task)[volume.id].read_only)

@@ -19,7 +19,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec import defaults
@@ -36,13 +35,9 @@ from swarm_agent.data.map.groups import VolumeUser
 _BACKUP = f"{PREFIX}backup."
 
 
-def demands_one_writer(view: View, spec: ServiceSpec) -> bool:
-    """Return whether a service's labels allow only one writer. From level 12, only a dump command does."""
-    own = [label for label in spec.labels if label.startswith(PREFIX)]
-    level = view.cluster.feature_level if view.cluster else features.FIRST
-    if not own or level < features.LEVEL_11:
-        return bool(own)
-    return f"{_BACKUP}command" in own or (level < features.LEVEL_12 and not _has_only_backups(spec))
+def demands_one_writer(spec: ServiceSpec) -> bool:
+    """Return whether a service's labels allow only one writer, as a dump command does."""
+    return f"{_BACKUP}command" in spec.labels
 
 
 def _has_only_backups(spec: ServiceSpec) -> bool:
@@ -56,7 +51,7 @@ def is_exclusive(view: View, name: str, writers: Sequence[VolumeUser]) -> bool:
     """
     if is_path_volume(name) or is_shared_without_labels(view, name, writers):
         return False
-    if not allows_several(view, writers):
+    if not allows_several(writers):
         return True
     spec = writers[0].service.spec
     is_stopped = spec.labels.get(f"{_BACKUP}consistency") == "stop"
@@ -64,16 +59,16 @@ def is_exclusive(view: View, name: str, writers: Sequence[VolumeUser]) -> bool:
     return not has_several(writers) and (is_stopped or not is_open)
 
 
-def allows_several(view: View, writers: Sequence[VolumeUser]) -> bool:
+def allows_several(writers: Sequence[VolumeUser]) -> bool:
     """Return whether the writers have volume labels, and none that allow only one writer."""
     services = _list_services(writers)
     is_labelled = any(options_of(service).volume for service in services)
-    return is_labelled and not any(demands_one_writer(view, service.spec) for service in services)
+    return is_labelled and not any(demands_one_writer(service.spec) for service in services)
 
 
 def is_shared_without_labels(view: View, name: str, writers: Sequence[VolumeUser]) -> bool:
     """Return whether several writers without volume labels use one copy, and would all follow it."""
-    if len(writers) <= 1 or view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
+    if len(writers) <= 1:
         return False
     is_plain = all(
         slot_volumes.is_tracked(one) and not options_of(one).volume for one in _list_services(writers)

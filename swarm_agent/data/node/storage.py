@@ -320,7 +320,9 @@ class VolumeStorage:
         if volume.in_pool if volume else pool.live.exists():  # docker volume rm leaves the subvolume
             await self.prepare_start(name)
             return
-        if self._read(name).staged != step.operation_id:  # a new volume, or a swarm below feature level 6
+        if (
+            self._read(name).staged != step.operation_id
+        ):  # the operation had no step sync, as for a new volume
             await self._discard_staging(name)
             if await self.check_adoptable(name):
                 await self.stage_adoption(msgspec.structs.replace(step, final=True), lambda *_: None)

@@ -56,9 +56,7 @@ def check_service(view: View, service: Service) -> None:
     for other in _list_other_users(view, service, slots):
         if policy is not None:
             _check_other_stack(view, service, slots, other)
-        if not (
-            sharing.demands_one_writer(view, service.spec) or sharing.demands_one_writer(view, other.spec)
-        ):
+        if not (sharing.demands_one_writer(service.spec) or sharing.demands_one_writer(other.spec)):
             continue
         if shared := written & {name for user in data_map.list_slots(view, other) for name in user.written}:
             writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
@@ -265,9 +263,7 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: Volu
     if backup is not None and backup.schedule:
         Timetable.parse(backup.schedule, backup.timezone)
     written = {name: mount for name, mount in user.mounts.items() if not mount.read_only}
-    if sharing.demands_one_writer(view, spec) and (
-        problem := _find_second_writer(view, spec, policy, written)
-    ):
+    if sharing.demands_one_writer(spec) and (problem := _find_second_writer(spec, written)):
         return problem
     if groups.is_moving(policy) and (problem := _find_immovable(user, written)):
         return problem
@@ -300,19 +296,12 @@ def _find_immovable(user: VolumeUser, written: Mapping[str, Mount]) -> str:
     return ""
 
 
-def _find_second_writer(
-    view: View, spec: ServiceSpec, policy: VolumePolicy, written: Mapping[str, Mount]
-) -> str:
-    """Apply the rules of dump commands and, below feature level 12, of replication and moves."""
+def _find_second_writer(spec: ServiceSpec, written: Mapping[str, Mount]) -> str:
+    """Apply the rules of dump commands."""
     if defaults.mode(spec) != "replicated":
         return f"the service must be replicated, not {defaults.mode(spec)}"
     if written and sharing.starts_first(spec):
         return "with the order start-first, a volume would have two writers"
-    if policy.standbys and len(written) > 1 and not managed.has_level_7(view):
-        return (
-            f"replicating volumes {' and '.join(written)} at the same instant needs feature level 7: "
-            "upgrade every manager"
-        )
     for name, mount in written.items():
         if defaults.replicas(spec) > 1 and ".Task.Slot" not in (mount.source or ""):
             return f"volume {name} allows one writer: {_REPLICA_ADVICE}"

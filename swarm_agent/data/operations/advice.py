@@ -482,7 +482,7 @@ def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
         view, volume, [c for c in other_copies.list_restorable(view, volume) if c.snapshot]
     )
     later = [c for c in volume.copies if c.name and (snapshot is None or c.at > snapshot.snapshot)]
-    unrecorded = other_copies.list_unrecorded(view, volume) if managed.has_level_7(view) else []
+    unrecorded = other_copies.list_unrecorded(view, volume)
     unrecorded.sort(key=lambda copy: not _may_be_newer(view, volume, copy))
     return [*filter(None, (snapshot, _choose_copy(view, volume, later))), *unrecorded[:MAX_UNRECORDED]]
 
@@ -490,7 +490,7 @@ def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
 def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> KeptCopy | None:
     """Return the newest reachable copy, but prefer one that has the task's other volumes beside it."""
     return max(
-        (c for c in copies if managed.has_level_7(view) and other_copies.is_reachable(view, volume.id, c)),
+        (c for c in copies if other_copies.is_reachable(view, volume.id, c)),
         key=lambda c: (
             _may_be_newer(view, volume, c),
             bool(_list_partners(view, volume, c)),

@@ -38,7 +38,7 @@ class VolumeClaimController(PerServiceController):
             self.store.services.get(service_id),
             self.store.revisions.by("service", service_id),
         )
-        if not claims.is_enabled(self.store) or not any(uses_volumes(service, r.template) for r in revisions):
+        if not any(uses_volumes(service, r.template) for r in revisions):
             return []
         slots = {task.slot for task in self.store.tasks.by("service", service_id) if not task.preset}
         return [Key(self.kind, service_id, slot) for slot in sorted(slots)]
@@ -61,10 +61,6 @@ class VolumeClaimController(PerServiceController):
             or list_volume_keys(old) != list_volume_keys(new)
         ):
             yield from self._list_keys(new.id)
-
-    @property
-    def heeds_tasks(self) -> bool:
-        return claims.is_enabled(self.store)
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
         task = change.new
@@ -106,7 +102,7 @@ def _is_drained(tx: Transaction, tasks: list[Task]) -> bool:
 
 
 def _set_warning(tx: Transaction, task: Task, warnings: dict[str, str]) -> None:
-    reasons = (*claims.make_warning(tx.view, warnings), *(r for r in task.reasons if r.code != VOLUME_MOVED))
+    reasons = (*claims.make_warning(warnings), *(r for r in task.reasons if r.code != VOLUME_MOVED))
     if reasons != task.reasons:
         tx.put(replace(task, reasons=reasons))
 

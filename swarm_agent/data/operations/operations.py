@@ -12,7 +12,6 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.host_name_records import limit_host_names
 from swarm_agent.core.objects.stored.volume_records import (
     BackupRepository,
@@ -30,7 +29,6 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
 from swarm_agent.data.failover import owners, rules, standby_pools, writes
-from swarm_agent.data.host_names import slots
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import arrival
 from swarm_agent.data.operations.steps import compute_deadline, get_rule
@@ -47,7 +45,7 @@ STEPS = {
     "prune": ("prune",),
     "remove": ("prune",),
 }
-STAGED_ADOPTION = ("check", "copy", "stop", "seal", "sync", "adopt")  # feature level 6
+STAGED_ADOPTION = ("check", "copy", "stop", "seal", "sync", "adopt")
 RETURN = ("stop", "seal", "return")
 CANCELLED = verification.CANCELLED
 MAX_GAPS = 16
@@ -121,20 +119,20 @@ def apply_report(
             return update(volume, replace(operation, error=error))
         if executes and (report.done or report.error):
             volume, changed = verification.apply_backup_report(volume, operation, report, now)
-            volume = backups.apply_report(view, volume, changed, report)
+            volume = backups.apply_report(volume, changed, report)
             volume, refusal = lookups.apply_report(volume, operation, report)
             volume, changed = outside_data.apply_check(view, volume, changed, report)
             if refusal:
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
-                restored = backups.summarize(report.backups[0]) if backups.has_level_11(view) else None
-                names = limit_host_names(report.host_names) if slots.is_stored(view) else {}
+                restored = backups.summarize(report.backups[0])
+                names = limit_host_names(report.host_names)
                 changed = replace(changed, restored=restored, host_names=names)
-            if report.removed_keys is not None and backups.has_level_10(view):
+            if report.removed_keys is not None:
                 changed = replace(changed, removed_keys=report.removed_keys)
             done = replace(changed, done=True, size=max(operation.size, report.total))
-            return update(volume, backup_retention.record_deleted(view, done, report))
+            return update(volume, backup_retention.record_deleted(done, report))
     return volume
 
 
@@ -292,7 +290,7 @@ def is_step_complete(view: View, volume: ManagedVolume, operation: VolumeOperati
 def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """The record after the current step has succeeded."""
     if get_rule(operation).installs or operation.steps[0] == "reattach":
-        if operation.kind == "restore" and view.cluster and view.cluster.feature_level >= features.LEVEL_14:
+        if operation.kind == "restore":
             operation = replace(operation, written_until=writes.find_end(view, [volume]))
         volume = _commit(view, volume, operation, now)
     if operation.steps[1:]:
@@ -352,7 +350,7 @@ def abort(
     view: View, volume: ManagedVolume, operation: VolumeOperation, error: str, now: int
 ) -> ManagedVolume:
     """The record after a failure, with whatever may have been left on the target."""
-    if operation.kind == "replicate" and managed.has_level_7(view):
+    if operation.kind == "replicate":
         standbys = (
             replace(s, failures=s.failures + 1, failed_at=now) if s.node_id == operation.target else s
             for s in volume.standbys
@@ -376,14 +374,14 @@ def _keep_remains(view: View, volume: ManagedVolume, operation: VolumeOperation,
     if operation.kind in NEW_EPOCH and step != "check" and not creates:
         volume = keep_copy(volume, operation.target, "", "partial", now)
     if operation.kind == "remove":  # the snapshot may be gone, so a failover cannot rely on it
-        volume = keep_snapshots(view, volume, now, operation.target)
+        volume = keep_snapshots(volume, now, operation.target)
         rest = (replace(s, epoch=0) if s.node_id == operation.target else s for s in volume.standbys)
         volume = replace(volume, standbys=tuple(rest))
     if step != "activate":
         return volume
     if operation.target == volume.owner and operation.error == CANCELLED:
         # the node may yet complete the installation
-        volume = mark_diverged(keep_snapshots(view, volume, now))
+        volume = mark_diverged(keep_snapshots(volume, now))
     reason = _classify_displaced(volume, operation)
     if has_copy(view.nodes.get(operation.target), aside):
         volume = keep_copy(volume, operation.target, aside, reason, now)
@@ -429,10 +427,8 @@ def keep_copy(volume: ManagedVolume, node_id: str, name: str, reason: str, now: 
     return replace(volume, copies=(*others, KeptCopy(node_id=node_id, name=name, reason=reason, at=now)))
 
 
-def keep_snapshots(view: View, volume: ManagedVolume, now: int, node_id: str = "") -> ManagedVolume:
+def keep_snapshots(volume: ManagedVolume, now: int, node_id: str = "") -> ManagedVolume:
     """Record the standbys' snapshots as diverged copies. The owner's disk may have failed unnoticed."""
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_6:
-        return volume
     kept = (
         KeptCopy(node_id=s.node_id, name="", reason="diverged", at=now, snapshot=s.snapshot)
         for s in volume.standbys
@@ -482,18 +478,18 @@ def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, n
 
 def switch_copy(view: View, volume: ManagedVolume, node_id: str, now: int) -> ManagedVolume:
     """The record once the copy on a node is the current one. No other copy is known to be part of it."""
-    volume = mark_diverged(keep_snapshots(view, volume, now))
+    volume = mark_diverged(keep_snapshots(volume, now))
     volume = change_owner(view, volume, node_id, "diverged", now)
     # it is adopted again, at once, if the labels ask for it
     results = {kind: result for kind, result in volume.results.items() if kind != "adopt"}
     return replace(volume, replicated=False, results=results)
 
 
-def _record_gap(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+def _record_gap(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """Note the writes that a restore undoes. The restored data keeps the gaps from before it was saved."""
     copy, backup = operation.copy, operation.restored
     saved_at = (copy.snapshot or copy.at) if copy else backup.at if backup else 0
-    if not saved_at or not backups.has_level_11(view):
+    if not saved_at:
         return volume
     earlier = (gap for gap in volume.gaps if gap[1] < saved_at)
     return replace(volume, gaps=(*earlier, (saved_at, now))[-MAX_GAPS:])
@@ -503,16 +499,15 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     kind, aside = operation.kind, make_kept_name(old, operation)
     volume = old
     if kind == "restore":
-        volume = replace(mark_diverged(keep_snapshots(view, old, now)), lookup=None)
-        volume = _record_gap(view, volume, operation, now)
+        volume = replace(mark_diverged(keep_snapshots(old, now)), lookup=None)
+        volume = _record_gap(volume, operation, now)
     elif kind == "failover" and not operation.snapshot:  # it starts empty
         volume = mark_diverged(old)
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)
-        if view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13:
-            first = old.diverged_since or old.results.get("failover", operation).snapshot
-            volume = replace(volume, diverged_since=first or operation.snapshot)
+        first = old.diverged_since or old.results.get("failover", operation).snapshot
+        volume = replace(volume, diverged_since=first or operation.snapshot)
     is_complete = kind == "move" or (kind == "failover" and writes.is_final(view, old, operation.snapshot))
     volume = change_owner(view, volume, operation.target, "moved" if is_complete else "diverged", now)
     if has_copy(view.nodes.get(operation.target), aside):

@@ -14,7 +14,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound, UserError
@@ -27,7 +26,7 @@ from swarm_agent.core.objects.volumes import find_details, has_copy
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.backups.control import backups, dump_loads, state_backups, verification
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.failover import returns, rules, standby_ranking, writes
+from swarm_agent.data.failover import rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, node_ranking, other_copies, sharing
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
@@ -55,8 +54,6 @@ def check_tool(node: Node, tool: str) -> None:
     host = node.description.hostname
     if not managed.is_ready(node):
         raise FailedPrecondition(f"node {host} is {node.status.state.word}")
-    if node.feature_level < features.LEVEL_5:
-        raise FailedPrecondition(f"node {host} is below feature level 5: upgrade it")
     if tool and tool not in node.description.volume_tools:
         missing = "btrfs pool: see docs/failover.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
         raise FailedPrecondition(f"node {host} has no {missing}")
@@ -130,7 +127,7 @@ class VolumePlanner:
         running = any(
             task.ready for member in group for task in arrival.list_writer_tasks(self._view, member)
         )
-        if running and self._has_level_6():
+        if running:
             fields |= {"steps": (*operations.STEPS["move"], "start"), "source": volume.owner}
         for member in group:
             _check_movable(self._view, member)
@@ -162,7 +159,7 @@ class VolumePlanner:
     def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
         """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
         changed = [self._begin_adoption(volume)]
-        is_joint = volume.epoch and not _has_tried_adoption(volume) and managed.has_level_12(self._view)
+        is_joint = volume.epoch and not _has_tried_adoption(volume)
         for name in data_map.list_group(self._view, volume.id)[1:] if is_joint else ():
             with contextlib.suppress(UserError):  # its own attempt reports the cause
                 other = self.load(name)
@@ -176,8 +173,7 @@ class VolumePlanner:
         if volume.epoch:
             self._check_source(volume, "btrfs")
             self._check_plain(volume)
-            if self._has_level_6() and self._usage.rows[volume.owner].feature_level >= features.LEVEL_6:
-                steps = operations.STAGED_ADOPTION
+            steps = operations.STAGED_ADOPTION
         return self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")
 
     def plan_failover(
@@ -216,21 +212,16 @@ class VolumePlanner:
             )
         for member in unit:
             self._check_fenced(member, force=force)
-        if (emptied := followers.list_emptied(view, volume)) and target.feature_level < features.LEVEL_12:
-            raise FailedPrecondition(
-                f"node {target.description.hostname} is below feature level 12: upgrade it"
-            )
+        emptied = followers.list_emptied(view, volume)
         is_lossless = not (loss or emptied or any(writes.may_continue(view, member) for member in unit))
-        may_return = (
-            self._blank.automatic and is_lossless and returns.is_supported(view, volume.owner, target.id)
-        )
+        may_return = self._blank.automatic and is_lossless and view.nodes.get(volume.owner) is not None
         return [
             self._begin(
                 member,
                 kind="failover",
                 target=target.id,
                 source=volume.owner if may_return else "",
-                former_owner=volume.owner if returns.is_supported(view) else "",
+                former_owner=volume.owner,
                 snapshot=standby.snapshot,
                 loss=loss,
                 may_lose_more=writes.may_continue(view, member),
@@ -260,8 +251,6 @@ class VolumePlanner:
     def plan_rekey(self, volume: ManagedVolume, *, remove: bool = False) -> list[ManagedVolume]:
         backup = self._require_backup(volume)
         self._check_source(volume, "restic")
-        if self._usage.rows[volume.owner].feature_level < features.LEVEL_6:
-            raise FailedPrecondition(f"node {volume.hostname} is below feature level 6: upgrade it")
         return [self._begin(volume, kind="rekey", target=volume.owner, backup=backup, forced=remove)]
 
     def plan_backup(
@@ -281,18 +270,16 @@ class VolumePlanner:
         if backup.consistency == "snapshot" and members[1:]:
             steps = ("check", "snapshot", *steps[1:])
             fields |= operations.plan_set(members, self._now)
-        fields["steps"] = (*lookups.list_first_steps(self._view, members), *steps)
-        if any(verification.needs_repair(self._view, member, backup) for member in members):
+        fields["steps"] = (*lookups.list_first_steps(members), *steps)
+        if any(verification.needs_repair(member, backup) for member in members):
             fields["steps"] = ("check", "repair", *steps[1:-1], "verify", "forget")
         changed = []
         for member in members:
             self._check_source(member, "restic")
             own = self._require_backup(member)
-            if own.needs_level_11 and self._usage.rows[member.owner].feature_level < features.LEVEL_11:
-                raise FailedPrecondition(f"node {member.hostname} is below feature level 11: upgrade it")
             accepts = accept_size and member is volume  # not for the others of its group
             begun = self._begin(member, target=member.owner, backup=own, accepts_size=accepts, **fields)
-            changed.append(backups.assign_history(self._view, begun, self._blank.id))
+            changed.append(backups.assign_history(begun, self._blank.id))
         return changed
 
     def plan_verification(
@@ -343,9 +330,9 @@ class VolumePlanner:
         changed = []
         for name, copy in copies.items():
             node = self._view.nodes.get(copy.node_id)
-            if node is None or node.feature_level < features.LEVEL_7:
+            if node is None:
                 host = managed.get_hostname(self._view, copy.node_id)
-                raise FailedPrecondition(f"node {host} has left the swarm, or is below feature level 7")
+                raise FailedPrecondition(f"node {host} has left the swarm")
             volume, _ = self._load_for_restore(name, node, "rsync")
             if managed.is_lost(self._view, volume):  # its task waits anyway, and a move can follow
                 self._check_fenced(volume, force=force)
@@ -453,9 +440,6 @@ class VolumePlanner:
                 )
         return [operations.update(volume, replace(operation, error=operations.CANCELLED))]
 
-    def _has_level_6(self) -> bool:
-        return self._view.cluster is not None and self._view.cluster.feature_level >= features.LEVEL_6
-
     def _begin(self, volume: ManagedVolume, **fields: object) -> ManagedVolume:
         self._check_idle(volume)
         operation = replace(self._blank, **fields)
@@ -464,7 +448,7 @@ class VolumePlanner:
             volume = operations.finish(volume, replace(other, error=error), self._now)
         volume = replace(volume, operations=tuple(o for o in volume.operations if o.kind == "replicate"))
         last = volume.results.get(operation.kind)
-        if last and last.error and self._now < last.finished_at + FAILURE_MEMORY and self._has_level_6():
+        if last and last.error and self._now < last.finished_at + FAILURE_MEMORY:
             operation = replace(operation, failures=last.failures + 1)
         return operations.begin(volume, operation, self._now)
 
@@ -520,7 +504,6 @@ class VolumePlanner:
         if managed.is_lost(self._view, volume):
             raise FailedPrecondition(managed.format_location(self._view, volume))
         check_tool(self._usage.rows[volume.owner], tool)
-        _check_path_support(self._view, volume.id, self._usage.rows[volume.owner])
 
     def _check_plain(self, volume: ManagedVolume) -> None:
         details = find_details(self._view.nodes.get(volume.owner), volume.id)
@@ -531,7 +514,6 @@ class VolumePlanner:
 
     def _check_target(self, volume: ManagedVolume, target: Node, tool: str) -> None:
         check_tool(target, tool)
-        _check_path_support(self._view, volume.id, target)
         if managed.find_host_path(self._view, volume.id):
             check_tool(target, "rsync")
         if target.id == volume.owner and volume.epoch:
@@ -575,7 +557,7 @@ def _check_followers(writers: list[VolumeUser], name: str) -> None:
 
 def _check_writers(view: View, name: str) -> None:
     writers = data_map.list_writers(view, name)
-    if sharing.allows_several(view, writers):
+    if sharing.allows_several(writers):
         if split := sharing.find_split(view, name, writers):
             raise FailedPrecondition(
                 f"volume {name} has no single current copy: {split}; see swarmctl doctor"
@@ -585,12 +567,6 @@ def _check_writers(view: View, name: str) -> None:
         raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
     else:
         _check_followers(writers, name)
-
-
-def _check_path_support(view: View, name: str, node: Node) -> None:
-    """An older agent would take the name for that of a Docker volume."""
-    if managed.find_host_path(view, name) and node.feature_level < features.LEVEL_11:
-        raise FailedPrecondition(f"node {node.description.hostname} is below feature level 11: upgrade it")
 
 
 def _check_path_known(view: View, name: str) -> None:

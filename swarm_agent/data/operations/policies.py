@@ -227,7 +227,7 @@ class VolumePolicyPass:
 
     def _is_first_backup_due(self, backup: BackupPolicy) -> bool:
         tx, volume = self._tx, self._volume
-        if not first_backups.is_planned(tx.view, volume, backup):
+        if not first_backups.is_planned(volume, backup):
             return False
         return first_backups.is_ready(tx.view, volume, tx.now) or self._is_due(tx.now + RETRY)
 
@@ -257,7 +257,7 @@ class VolumePolicyPass:
     def _repair(self) -> None:
         view, volume = self._tx.view, self._volume
         backup = managed.find_backup(view, self._name)
-        at = verification.find_repair_time(view, volume, backup) if backup else 0
+        at = verification.find_repair_time(volume, backup) if backup else 0
         if backup and at and self._is_due(at) and self._can_back_up(backup):
             self._start("backup", self._planner.plan_backup)
 

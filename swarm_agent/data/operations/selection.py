@@ -17,7 +17,6 @@ from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import Store
-from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
@@ -86,7 +85,7 @@ def use_copy(
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
     # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
     has_replicas = len({c.service for c in selected}) < len(selected)
-    is_one = sharing.allows_several(store, data_map.list_writers(store, selected[0].volume))
+    is_one = sharing.allows_several(data_map.list_writers(store, selected[0].volume))
     if not is_one and (len(places) > 1 or (has_replicas and not is_lost)):
         users = ", ".join(f"{c.service}.{c.slot} on {c.current.hostname}" for c in selected[:10])
         raise InvalidSpec(
@@ -118,7 +117,7 @@ def _accept_older(store: Store, name: str, node: Node) -> list[ManagedVolume]:
         if owners.find_rewind(store, member) == NO_DATA:
             warning = managed.find_last_standbys(store, member) or "see swarmctl doctor"
             raise FailedPrecondition(f"the pool of {member.hostname} lacks volume {member.id}: {warning}")
-    kept = (operations.keep_snapshots(store, member, store.now) for member in unit)
+    kept = (operations.keep_snapshots(member, store.now) for member in unit)
     return [replace(operations.mark_diverged(member), operations=()) for member in kept]
 
 
@@ -194,9 +193,8 @@ def switch_claims(
     elif volume and lookups.is_waiting(volume) and not replaced:
         rows.append(lookups.accept(volume))
     elif volume and replaced:
-        # A standby that is down cannot take over. From level 6, its snapshot becomes a kept copy.
-        is_avoidable = managed.list_promotable(store, volume) or not backups.has_level_6(store)
-        if is_avoidable and (warning := managed.find_last_standbys(store, volume)):
+        # A standby that is down cannot take over. Its snapshot becomes a kept copy.
+        if managed.list_promotable(store, volume) and (warning := managed.find_last_standbys(store, volume)):
             raise FailedPrecondition(f"{warning} first")
         volume = lookups.accept(volume) if lookups.is_waiting(volume) else volume
         rows.append(operations.switch_copy(store, volume, node.id, store.now))

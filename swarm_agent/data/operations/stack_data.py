@@ -14,7 +14,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, static_refusal
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.data_peers import find_peers
@@ -149,8 +148,6 @@ def _fails_over(view: View, data: PlacedData) -> bool:
 
 
 def _should_gather(view: View, common: Sequence[PlacedData]) -> bool:
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
-        return False
     if any(options_of(data.service).data_placement == "spread" for data in common):
         return False
     return len({data.copy.node_id for data in common}) > 1 and bool(list_targets(view, common))

@@ -1,4 +1,4 @@
-"""Compares a volume's record with what a node really stores (feature level 7). Pure.
+"""Compares a volume's record with what a node really stores. Pure.
 
 A record can lack snapshots: it was restored from a backup or is newer than the pool, or a node has rejoined.
 
@@ -15,7 +15,6 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
@@ -25,20 +24,15 @@ from swarm_agent.data.operations import operations
 MAX_SNAPSHOTS = 64  # per report; a node has two, and those that were kept
 
 
-def _is_supported(view: View, node_id: str) -> bool:
+def _has_tools(view: View, node_id: str) -> bool:
     node = view.nodes.get(node_id)
-    return (
-        node is not None
-        and managed.has_level_7(view)
-        and node.feature_level >= features.LEVEL_7
-        and bool(node.description.volume_tools)
-    )
+    return node is not None and bool(node.description.volume_tools)
 
 
 def _is_unsurveyed(view: View, volume: ManagedVolume, node_id: str) -> bool:
     node = view.nodes.get(node_id)
     has_pool = node is not None and "btrfs" in node.description.volume_tools
-    return has_pool and node_id not in volume.surveyed and _is_supported(view, node_id)
+    return has_pool and node_id not in volume.surveyed
 
 
 def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[str]:
@@ -67,7 +61,7 @@ def _find_last_resort(view: View, volume: ManagedVolume, node_id: str) -> KeptCo
 
 def is_due(view: View, volume: ManagedVolume, node_id: str) -> bool:
     if _find_unverified(volume, node_id) or _find_last_resort(view, volume, node_id):
-        return _is_supported(view, node_id)
+        return _has_tools(view, node_id)
     if volume.lost_at:
         return _is_unsurveyed(view, volume, node_id)
     return any(node_id in list_awaited(view, volume, operation) for operation in volume.operations)

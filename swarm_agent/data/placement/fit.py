@@ -29,7 +29,6 @@ from swarm_agent.core.control.scheduler.feasibility import (
 from swarm_agent.core.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage
 from swarm_agent.core.control.tasks import at_work
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.host_paths import list_paths
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Revision, Service
@@ -204,8 +203,6 @@ def _list_lacks(
 
 def _is_asked(view: View, user: VolumeUser, node: Node) -> bool:
     """Return whether the node reports on the slot's images and host paths, as its standby."""
-    if view.cluster is None or min(view.cluster.feature_level, node.feature_level) < features.LEVEL_14:
-        return False
     volumes = filter(None, map(view.volumes.get, user.mounts))
     return any(one.node_id == node.id and one.snapshot for volume in volumes for one in volume.standbys)
 

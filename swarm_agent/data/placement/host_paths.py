@@ -188,7 +188,7 @@ def _judge(view: View, service: Service, record: HostPath) -> PathFilter:
         and find_policy(view, service.spec.labels) is None
         and not (is_global and any(not defaults.is_global(user.spec) for user in list_users(view, path)))
     )
-    nodes = frozenset((*record.present, *record.unchecked))  # on an old agent, only a start can find out
+    nodes = frozenset((*record.present, *record.unchecked))
     if may_create and is_global and record.per_node:
         had = set(record.seen.values())
         new = (id_ for id_ in _list_creators(view, record) if id_ not in record.seen)

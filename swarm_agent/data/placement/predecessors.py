@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import complete_spec, list_written
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import is_within
@@ -19,8 +18,6 @@ def record_predecessors(view: View, service: Service, removed: Iterable[Service]
 
     ``view`` still has its earlier spec. Data that it already shares with them is no reason to interrupt it.
     """
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
-        return service
     taken, stored = list_written(complete_spec(service)), view.services.get(service.id)
     if stored is not None and any(task.ready for task in view.tasks.by("service", service.id)):
         taken -= list_written(complete_spec(stored))

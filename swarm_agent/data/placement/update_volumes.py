@@ -10,7 +10,6 @@ from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.scheduler.capacity import CapacityForecast
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
@@ -49,9 +48,7 @@ def lacks_volume(view: View, service: Service) -> bool:
 
 
 def waits_for_volume(view: View, service: Service, task: Task) -> bool:
-    """Whether a new task has no node because its volume is unavailable (feature level 10)."""
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
-        return False
+    """Whether a new task has no node because its volume is unavailable."""
     if task.status.state != TaskState.PENDING:
         return False
     lacks = lacks_volume if any(r.code == "volume" for r in task.reasons) else lacks_path

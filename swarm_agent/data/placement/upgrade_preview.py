@@ -7,7 +7,7 @@ That swarm's agents lack the new rules, so the playbook ``upgrade`` runs this mo
 2. It is listed with the local data for which the leader's rule lets it wait.
 3. It is left out if it waits already: for a managed volume, or for a named one with the affinity ``require``.
 
-Older agents report neither writes nor network file systems, so every volume and host directory counts.
+The previous release reports neither writes nor network file systems, so every volume and directory counts.
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ def choose_node(
 ) -> TaskBinding:
     """Apply the rules above."""
     service = view.services.get(task.service_id)
-    if service is None or not claims.is_enabled(view):
+    if service is None:
         return TaskBinding()
     if text := predecessors.describe_running(view, service):
         return _wait(usage, text)
@@ -73,7 +73,7 @@ def choose_node(
 def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
     """Return why the task of a global service has to wait for a volume on its node, if it does."""
     service, store = view.services.get(task.service_id), task_data.get_committed(view)
-    if service is None or not claims.is_enabled(view):
+    if service is None:
         return ()
     if text := predecessors.describe_running(view, service):
         return _wait(usage, text).wait
@@ -138,7 +138,7 @@ def _choose_owner(
 def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> lookups.VolumeObstacle:
     operation = volume.operation
     if operation is not None and (operation.holds or operation.kind == "remove" or not volume.epoch):
-        return lookups.describe_hold(view, volume.id, operation.kind)
+        return lookups.describe_hold(volume.id, operation.kind)
     return lookups.VolumeObstacle(_describe_unavailable(view, service, task, volume))
 
 
@@ -348,7 +348,7 @@ def _locate(view: View, claim: VolumeClaim) -> str:
 def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
     """For each claimed volume, the warning if the task starts on ``node``, or ""."""
     service = view.services.get(task.service_id)
-    if service is None or not claims.is_enabled(view) or not slot_volumes.is_tracked(service):
+    if service is None or not slot_volumes.is_tracked(service):
         return {}
     found = {}
     own = claims.derive_claims(view, task)

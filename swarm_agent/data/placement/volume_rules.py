@@ -67,7 +67,7 @@ def _warn_of_move(tx: Transaction, request: PlacementRequest, node: Node) -> tup
     for name in request.preferences.preferred:
         if name not in warnings and node.id not in tx.usage.volumes.get(name, ()):
             warnings[name] = f"{where(tx.usage, name)}, so the task starts without it on {here}"
-    return claims.make_warning(tx.view, warnings)
+    return claims.make_warning(warnings)
 
 
 class VolumeHold(TaskHold):

@@ -17,7 +17,6 @@ from swarm_agent import cli
 from swarm_agent.core.dispatcher.liveness import SILENCE
 from swarm_agent.core.dispatcher.session_timing import compute_timing
 from swarm_agent.core.http.server import Request
-from swarm_agent.core.objects import features
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.data_judge.clients import SiteClient
@@ -72,7 +71,6 @@ class JudgedSite:
 
         cluster.prepare_host = prepare
         await cluster.start(3, 2 if self.story.has_workers else 0)
-        await cluster.until("the level", lambda: "lower" * (cluster.store.feature_level < features.latest()))
         await self.receivers.add("ops")
         if self.story.has_backups:
             await cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})

@@ -28,12 +28,10 @@ MOUNT = {"Type": "volume", "Source": "data", "Target": "/data"}
 
 
 class Site(SimVolumes):
-    async def start(self, labels=AUTOMATIC, *, managers=1, worker_level=None, replicas=1, **template):
+    async def start(self, labels=AUTOMATIC, *, managers=1, replicas=1, **template):
         await self.cluster.start(managers, 0)
-        self.cluster.feature_level = worker_level
         for name in ("w1", "w2"):
             await self.cluster.join(self.cluster.add_host(name), "Worker")
-        await self.until("level 12", lambda: self.cluster.store.feature_level >= 12)
         await self.until("the nodes are ready", lambda: not self.cluster.nodes_trouble())
         await self.create("db", replicas, Labels=labels, TaskTemplate=template)
         await self.cluster.until_running("db", replicas)
@@ -199,22 +197,6 @@ def test_lease_that_counts_without_confirmation_is_detected(monkeypatch):
     monkeypatch.setattr(leasing, "reconcile", reconcile)
     with pytest.raises(AssertionError, match="two nodes write"):
         simulate(lose_owner_before_it_takes_the_lease)
-
-
-def test_older_worker_is_reported_and_takes_the_lease_after_its_upgrade():
-    async def story(site, _cluster):
-        old = await site.start(worker_level=11)
-        containers = old.engine.running()
-        assert not site.is_leased()
-        assert f"{old.name} is below feature level 12: upgrade it" in await site.describe_findings()
-        await old.kill()
-        old.feature_level = None
-        old.start()
-        await site.until("it is leased", site.is_leased)
-        assert old.engine.running() == containers
-        assert "lease" not in await site.describe_findings()
-
-    simulate(story)
 
 
 @pytest.mark.parametrize("policy", [{"MaxAttempts": 1, "Delay": 60 * 10**9}, {"Condition": "none"}])

@@ -80,7 +80,7 @@ def test_deployment_is_refused_until_compose_stops(tmp_path, mount, source):
             with pytest.raises(ApiError, match="shop-db-1"):
                 await c.api("POST", f"/swarm-agent/stacks/shop/{verb}", body)
 
-    play(story, 11)
+    play(story)
 
 
 def test_container_whose_process_has_survived_compose_stop_counts_as_running():
@@ -94,7 +94,7 @@ def test_container_whose_process_has_survived_compose_stop_counts_as_running():
             await create(c)
         assert not engine.containers["shop-db-1"].signals
 
-    play(story, 11)
+    play(story)
 
 
 def test_docker_commands_are_refused():
@@ -111,22 +111,22 @@ def test_docker_commands_are_refused():
         with pytest.raises(ApiError, match="shop-db-1"):
             await update(c, "&rollback=previous")
 
-    play(story, 11)
+    play(story)
 
 
 @pytest.mark.parametrize(
-    ("labels", "read_only", "level", "is_warned"),
-    [({}, False, 11, True), (COMPOSE, True, 11, False), (COMPOSE, False, 10, False)],
-    ids=["plain container", "read-only", "lower level"],
+    ("labels", "read_only", "is_warned"),
+    [({}, False, True), (COMPOSE, True, False)],
+    ids=["plain container", "read-only"],
 )
-def test_other_sharing_is_accepted(labels, read_only, level, is_warned):
+def test_other_sharing_is_accepted(labels, read_only, is_warned):
     async def story(c):
         await compose_up(c, labels=labels)
         created = await create(c, VOLUME | {"ReadOnly": read_only})
         assert ("shop-db-1" in str(created["Warnings"])) == is_warned
         await c.until_running("db", 1)
 
-    play(story, level)
+    play(story)
 
 
 def test_service_that_already_shares_files_keeps_working(tmp_path):
@@ -141,7 +141,7 @@ def test_service_that_already_shares_files_keeps_working(tmp_path):
         await c.until("a new task", lambda: "" if {t.id for t in c.running("shop_db")} - {first.id} else "no")
         assert "shop-db-1" in (await list_shared(c))[0]
 
-    play(story, 11)
+    play(story)
 
 
 def test_database_waits_for_a_container_that_came_back():
@@ -163,7 +163,7 @@ def test_database_waits_for_a_container_that_came_back():
         await compose(c, "stop")
         await c.until_running("db", 1)
 
-    play(story, 11)
+    play(story)
 
 
 @pytest.mark.parametrize("fault", ["engine", "disk", "network"])
@@ -181,7 +181,7 @@ def test_failed_check_is_reported(tmp_path, fault):
         with pytest.raises(ApiError, match=f"may have data on {server.name}"):
             await deploy(c, tmp_path, db=db("./postgres"))
 
-    play(story, 11)
+    play(story)
 
 
 def leave_database(c, folder="/srv/shop"):
@@ -220,7 +220,7 @@ def test_laptop_does_not_start_without_the_servers_folder(tmp_path, state):
                 await deploy(c, tmp_path, db=db("./postgres"))
             await deploy(c, tmp_path, db=db())
 
-    play(story, 11)
+    play(story)
 
 
 def test_second_instance_of_a_project_is_warned_once(tmp_path):
@@ -231,7 +231,7 @@ def test_second_instance_of_a_project_is_warned_once(tmp_path):
             found = await deploy(c, tmp_path / "shop", "staging", db=db("./postgres"))
             assert sum("/srv/shop/postgres" in one for one in found["Warnings"]) == count
 
-    play(story, 11)
+    play(story)
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
@@ -253,11 +253,10 @@ def test_empty_start_can_be_undone(tmp_path, is_removed):
             undone = await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1, "DryRun": True})
             assert f"no longer uses the data in {folder}/postgres" in str(undone["Warnings"])
 
-    play(story, 11)
+    play(story)
 
 
-@pytest.mark.parametrize("level", [10, 11])
-def test_database_waits_although_the_deployment_was_not_checked(tmp_path, level):
+def test_database_waits_although_the_deployment_was_not_checked(tmp_path):
     async def story(c):
         server = get_server(c)
         leave_database(c)
@@ -273,7 +272,7 @@ def test_database_waits_although_the_deployment_was_not_checked(tmp_path, level)
         await compose(c, "stop")
         await c.until_running("store_pg", 1)
 
-    play(story, level)
+    play(story)
 
 
 async def start_postgres(c, folder, source="cache"):
@@ -304,7 +303,7 @@ def test_task_yields_to_a_second_postgres_and_returns(tmp_path, mount, source):
         await c.until_running("shop_db", 1)
         assert len(get_server(c).engine.running()) == 1
 
-    play(story, 11)
+    play(story)
 
 
 def test_other_containers_do_not_end_a_postgres_task(tmp_path):
@@ -325,7 +324,7 @@ def test_other_containers_do_not_end_a_postgres_task(tmp_path):
             assert "DATABASE_SHARED" not in str(await c.api("GET", "/swarm-agent/doctor"))
             await get_server(c).engine.client().call("DELETE", "/containers/shop-db-1", query={"force": "1"})
 
-    play(story, 11)
+    play(story)
 
 
 def test_pair_that_already_runs_is_critical_and_stays(tmp_path):
@@ -344,7 +343,7 @@ def test_pair_that_already_runs_is_critical_and_stays(tmp_path):
         await asyncio.sleep(5)
         assert task.running
 
-    play(story, 11)
+    play(story)
 
 
 def test_check_that_hangs_kills_no_task_later(tmp_path):
@@ -364,7 +363,7 @@ def test_check_that_hangs_kills_no_task_later(tmp_path):
         assert task.running
         assert "DATABASE_SHARED" in str(await c.api("GET", "/swarm-agent/doctor"))
 
-    play(story, 11)
+    play(story)
 
 
 def test_task_yields_to_a_server_that_starts_right_after_its_check(tmp_path, monkeypatch):
@@ -382,4 +381,4 @@ def test_task_yields_to_a_server_that_starts_right_after_its_check(tmp_path, mon
         assert [one.name for one in get_server(c).engine.running()] == ["shop-db-1"]
         assert any("killed to protect" in one.status.err for one in c.store.tasks.all())
 
-    play(story, 11)
+    play(story)

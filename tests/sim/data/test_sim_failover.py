@@ -27,7 +27,6 @@ class Trio(GroupWorld):
     async def begin(self, labels):
         cluster = self.cluster
         await cluster.start(3, 0)
-        await self.until("the level rises", lambda: cluster.store.feature_level >= 12)
         for name, volume in (("db", "data"), ("web", "uploads")):
             mounts = [{"Type": "volume", "Source": volume, "Target": f"/{volume}"}]
             await cluster.create(name, 1, "slow:1", Labels=LABELS | labels, Container={"Mounts": mounts})
@@ -63,16 +62,9 @@ class Trio(GroupWorld):
         owner.start()
 
 
-def play(story, labels=None, level=None):
+def play(story, labels=None):
     async def main(cluster):
         world = Trio(cluster)
-        equip = cluster.prepare_host
-
-        def prepare(host):
-            equip(host)
-            host.feature_level = level
-
-        cluster.prepare_host = prepare
         await story(world, *await world.begin(labels or {}))
         world.check()
         if (lost := world.lost["data"]) and (failover := world.record.results.get("failover")):
@@ -210,20 +202,6 @@ def test_older_pool_waits_for_the_choice_between_both_copies(choice):
     play(story)
 
 
-@slow
-def test_older_pool_starts_below_level_13():
-    async def story(world, owner, _standby, _third):
-        world.rewinds.update(world.together)
-        await world.rewind(owner)
-        world.required.clear()
-        await world.measure_outage()
-        assert world.owner == owner.name
-        assert world.record.written_until == world.record.leased_until == 0
-        assert not any(node.description.pool for node in world.cluster.store.nodes.all())
-
-    play(story, level=12)
-
-
 def test_older_snapshot_is_advised_if_the_standby_has_lost_the_confirmed_one():
     async def story(world, owner, standby, _third):
         image, number = standby.volumes.copy_disk(), max(standby.volumes.snapshots["data"])
@@ -318,7 +296,6 @@ def play_with_one_manager(story, names=("data",)):
     async def main(cluster):
         world = World(cluster)
         await cluster.start(1, 1)
-        await world.until("the level rises", lambda: cluster.store.feature_level >= 13)
         mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in names]
         await cluster.create("db", 1, "slow:1", Labels=REPLICATED, Container={"Mounts": mounts})
         await world.settle()
@@ -424,8 +401,7 @@ def test_blackout_does_not_count_as_lost_writes(fault):
     play(story)
 
 
-@pytest.mark.parametrize("level", [12, 13])
-def test_late_detection_counts_as_lost_writes_only_below_level_13(level):
+def test_late_detection_does_not_count_as_lost_writes():
     """The playbooks set this period while agents restart."""
 
     async def story(world, owner, standby, _third):
@@ -438,13 +414,9 @@ def test_late_detection_counts_as_lost_writes_only_below_level_13(level):
         await asyncio.sleep(200)
         assert not world.record.lost_at
         await asyncio.sleep(50 + GRACE_S)
-        if level == 12:
-            assert "would exceed max-loss" in await world.read_advice()
-            await world.follow_advice()
-        else:
-            await world.measure_outage()
+        await world.measure_outage()
 
-    play(story, level=level)
+    play(story)
 
 
 @slow

@@ -7,7 +7,6 @@ import pytest
 from swarm_agent.core.dispatcher.hostnames import derive_hostnames
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
-from tests.sim.core.test_levels import upgrade
 from tests.sim.data.test_sim_volumes import AUTOMATIC, BACKED_UP, PREFIX, simulate
 from tests.sim.stacks.test_sim_image_volumes import crash, database, play
 from tests.sim.stacks.test_sim_outcomes import release
@@ -47,23 +46,6 @@ def test_name_survives_a_backup_a_move_and_restores():
         kept = max((copy for copy in world.record.copies if copy.name), key=lambda copy: copy.at)
         world.rewinds.add("data")
         assert (await world.run("restore", Backup=f"copy:{kept.id}"), read_name(c)) == ("", name)
-
-    simulate(story)
-
-
-def test_name_survives_a_crash_before_the_feature_level_rises():
-    async def story(world):
-        c = world.cluster
-        c.feature_level = 11
-        name = await deploy(world, {})
-        for level in (11, 12):
-            task, engine = c.running("db")[0], c[world.owner].engine
-            engine.fail(engine.running()[0])
-            await world.until("a new task", lambda old=task.id: any(t.id != old for t in c.running("db")))
-            assert (c.store.feature_level, read_name(c)) == (level, name)
-            if level == 11:
-                await upgrade(c, "m1", 12)  # the workers stay behind
-                await world.until("level 12", lambda: c.store.feature_level == 12)
 
     simulate(story)
 

@@ -16,7 +16,7 @@ EPHEMERAL = "swarm-agent.ephemeral-volumes"
 
 def hold_back(host):
     equip(host)
-    host.feature_level = features.LEVEL_14 if host.name == "w1" else None
+    host.feature_level = features.PREVIOUS if host.name == "w1" else None
 
 
 @pytest.mark.usefixtures("short_week")
@@ -79,7 +79,7 @@ def test_interrupted_move_from_a_compose_project_is_repeated(stopped_compose, mo
 
 
 def test_container_from_before_the_upgrade_does_not_replace_newer_data(tmp_path):
-    with open_project(tmp_path, 2, features.LEVEL_14, equip=equip) as project:
+    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
         site = Site(project)
         site.create(Labels={"swarm-agent.volume-affinity": "prefer"})
         site.write()
@@ -113,7 +113,7 @@ def test_ephemeral_data_is_inherited_only_without_a_kept_volume(site, labels, fo
     assert site.read() == [found]
 
 
-@pytest.mark.parametrize("level", [features.LEVEL_14, None], ids=["pinned", "older worker"])
+@pytest.mark.parametrize("level", [features.PREVIOUS, None], ids=["pinned", "older worker"])
 def test_new_service_that_0_12_would_have_protected_is_refused_without_kept_volumes(tmp_path, level):
     def deploy(meaning, name, image, **labels):
         placement = {"constraints": ["node.role==worker"]}

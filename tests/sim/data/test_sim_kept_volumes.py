@@ -231,7 +231,7 @@ async def upgrade(cluster):
 
 
 def test_server_from_before_the_upgrade_hands_on_the_files_in_its_container(tmp_path):
-    with open_project(tmp_path, 2, features.LEVEL_14, equip=equip) as project:
+    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
         site, calls = Site(project), []
         site.create("redis:8")
         ((host, _),) = site.list_running()
@@ -244,7 +244,7 @@ def test_server_from_before_the_upgrade_hands_on_the_files_in_its_container(tmp_
 
 @pytest.mark.parametrize("end", ["crash", "scaling", "removal"])
 def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_path, end):
-    with open_project(tmp_path, 2, features.LEVEL_14, equip=equip) as project:
+    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
         site = Site(project)
         site.create()
         site.write()
@@ -267,7 +267,7 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
 def test_service_on_an_older_agent_runs_as_before_until_that_is_upgraded(tmp_path):
     def hold_back(host):
         equip(host)
-        host.feature_level = features.LEVEL_14 if host.name == "w1" else None
+        host.feature_level = features.PREVIOUS if host.name == "w1" else None
 
     with open_project(tmp_path, 1, equip=hold_back) as project:
         site, host = Site(project), project.cluster["w1"]

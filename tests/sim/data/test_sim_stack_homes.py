@@ -13,7 +13,6 @@ from swarm_agent.cli import client, doctor
 from swarm_agent.cli.stacks import changes, moves
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.volumes import operations
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.wiring.control import CONTROL
@@ -62,7 +61,6 @@ class Shop(SimVolumes):
         async def create():
             shop, c = cls(sim.cluster), sim.cluster
             await c.start(3, 0)
-            await c.until("the level", lambda: "" if c.store.feature_level >= features.LEVEL_12 else "lower")
             return shop
 
         shop = sim.run(create())

@@ -82,7 +82,6 @@ class Site(SimVolumes):
 
     async def start(self, managers=3, workers=0):
         await self.cluster.start(managers, workers)
-        await self.until("level 12", lambda: self.cluster.store.feature_level >= 12)
 
     async def add_backup_target(self):
         c = self.cluster

@@ -28,7 +28,6 @@ class UnfitSite(SimVolumes):
 
     async def begin(self):
         await self.cluster.start(3, 0)
-        await self.until(lambda: self.cluster.store.feature_level >= 13)
         for name, (image, volume) in SERVICES.items():
             mounts = [
                 {"Type": "volume", "Source": volume, "Target": "/data"},
@@ -77,9 +76,8 @@ class UnfitSite(SimVolumes):
         assert not self.record.operation
 
 
-def play(story, level=None):
+def play(story):
     async def main(cluster):
-        cluster.feature_level = level
         site = UnfitSite(cluster)
         await story(site, *await site.begin())
         site.check()
@@ -187,18 +185,17 @@ def test_data_stays_once_one_writer_has_started():
 
 
 @slow
-@pytest.mark.parametrize("case", ["lost writes", "level 13"])
-def test_other_failovers_are_not_undone(case):
+def test_failover_that_lost_writes_is_not_undone():
     async def story(site, owner, standby):
         site.remove_images(standby)
-        await (owner.power_cut() if case == "lost writes" else owner.shut_down())
+        await owner.power_cut()
         await site.until(lambda: site.record.hostname == standby.name)
         owner.start()
         await site.assert_stays(standby)
         assert "move" not in site.record.results
         assert f"swarmctl volume move data {owner.name}" in await site.read_findings("VOLUME_UNAVAILABLE")
 
-    play(story, level=13 if case == "level 13" else None)
+    play(story)
 
 
 @slow

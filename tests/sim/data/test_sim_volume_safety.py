@@ -372,7 +372,7 @@ def forget_backed_up_volumes(patch):
 
 
 def share_one_history(patch):
-    patch.setattr(planning.backups, "assign_history", lambda _, volume, __: replace(volume, history="one"))
+    patch.setattr(planning.backups, "assign_history", lambda volume, _: replace(volume, history="one"))
 
 
 def restore_alone(patch):

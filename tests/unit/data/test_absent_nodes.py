@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec.defaults import MINUTE
@@ -134,8 +135,8 @@ def test_writers_with_separate_copies_need_a_choice(world):
     assert "swarmctl volume use a NODE" in world.plan(ABSENT).obstacles[0].text
 
 
-def test_anonymous_volume_on_an_older_agent_is_an_obstacle_of_a_request(world):
-    world.edit(world.store.nodes.get("n1"), feature_level=14)
+def test_anonymous_volume_of_the_previous_release_is_an_obstacle_of_a_request(world):
+    world.edit(world.store.nodes.get("n1"), feature_level=features.PREVIOUS)
     world.place("db", "", "n1")
     world.run(world.declare("agent", image="db", mode=GLOBAL), "n1")
     images = {"db": ImageFacts(volumes=("/data",))}

@@ -24,7 +24,6 @@ from swarm_agent.data.map import managed
 from swarm_agent.data.operations import advice, operations, selection
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.notifications import events
-from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
 
@@ -39,8 +38,8 @@ def at(seconds):
 class Group(ManagedSwarm):
     """A task writes two volumes on n1. The standby n2 has their snapshots of the time 0."""
 
-    def __init__(self, labels=AUTOMATIC, level=NEWEST, names=NAMES):
-        super().__init__(level)
+    def __init__(self, labels=AUTOMATIC, names=NAMES):
+        super().__init__()
         self.write(*(replace(node, role="manager") for node in self.store.nodes.all()))
         self.start(labels, mounts=[mount(name) for name in names])
         assert self.hosts() == ["n1"]
@@ -162,10 +161,9 @@ def test_only_faults_of_the_host_and_the_pool_break_an_owner(group):
     assert group.ask(owners.describe_fault) == ""
 
 
-@pytest.mark.parametrize(("level", "replicated"), [(12, True), (13, False)])
-def test_reports_count_only_for_replicated_volumes_at_level_13(level, replicated):
-    group = Group(level=level)
-    group.edit(replicated=replicated)
+def test_reports_count_only_for_replicated_volumes():
+    group = Group()
+    group.edit(replicated=False)
     before = group.volume
     group.describe(pool=PoolState(fault=MISSING, older={"data": 0}))
     group.impair(SHUTTING_DOWN)
@@ -250,9 +248,8 @@ def test_loss_of_a_broken_owner_ends_with_its_last_possible_lease(group, fault, 
     assert group.loss() == loss
 
 
-@pytest.mark.parametrize(("level", "recorded"), [(13, at(600)), (14, at(7) + 1)])
-def test_loss_of_a_restore_ends_with_the_writers_of_a_broken_owner(level, recorded):
-    group = Group(level=level)
+def test_loss_of_a_restore_ends_with_the_writers_of_a_broken_owner():
+    group = Group()
     group.stop(ENGINE_UNAVAILABLE)
     group.lose(600)
     node = replace(group.node("n1"), status=replace(group.node("n1").status, since=at(600)))
@@ -260,7 +257,7 @@ def test_loss_of_a_restore_ends_with_the_writers_of_a_broken_owner(level, record
     restore = VolumeOperation(id="r", kind="restore", target="n2", steps=("activate",), copy=copy)
     assert losses.estimate(group.store, node, group.volume, restore).until == at(7) + 1
     after = operations.advance(group.store, group.volume, restore, at(700))
-    assert losses.estimate(group.store, node, after, after.results["restore"]).until == recorded
+    assert losses.estimate(group.store, node, after, after.results["restore"]).until == at(7) + 1
 
 
 def test_standby_without_its_pool_is_passed_over(group):

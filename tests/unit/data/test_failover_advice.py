@@ -19,7 +19,7 @@ from tests.unit.data.test_managed_volumes import REPLICATED, ManagedSwarm
 
 @pytest.fixture
 def swarm():
-    swarm = ManagedSwarm(level=12)
+    swarm = ManagedSwarm()
     swarm.start({GROUP_LABEL: "site"})
     return swarm
 
@@ -82,7 +82,7 @@ def test_failover_that_will_not_happen_is_not_awaited(swarm, cause):
 
 
 def test_advice_for_a_lost_host_is_to_start_it():
-    swarm = ManagedSwarm(level=12)
+    swarm = ManagedSwarm()
     swarm.start(REPLICATED)
     lose_owner(swarm)
     advice = read_advice(swarm)[0].do
@@ -109,12 +109,14 @@ def test_advice_for_a_copy_on_a_dead_node_names_the_new_owner(swarm):
     assert found["VOLUME_COPY_DIVERGED"].do == "nothing until n1 returns with the copy"
 
 
-def test_failover_that_an_earlier_release_recorded_names_both_nodes(swarm):
+def test_failover_without_a_former_owner_names_both_nodes(swarm):
     lose_owner(swarm)
     swarm.advance(120)
     swarm.complete()
-    assert not swarm.volume.results["failover"].former_owner
-    assert failovers.find_past(swarm.store, swarm.volume).describe().startswith("failed over from n1 to n2")
+    volume = replace(
+        swarm.volume, results={"failover": replace(swarm.volume.results["failover"], former_owner="")}
+    )
+    assert failovers.find_past(swarm.store, volume).describe().startswith("failed over from n1 to n2")
 
 
 def promote(swarm, *names):
@@ -146,7 +148,7 @@ def test_diverged_copy_stays_reported_through_the_next_failover():
         found = managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)
         return next(one for one in found if one.code == "VOLUME_COPY_DIVERGED")
 
-    swarm = ManagedSwarm(level=13)
+    swarm = ManagedSwarm()
     swarm.start({GROUP_LABEL: "site", "swarm-agent.volume.standbys": "2"})
     lose_owner(swarm)
     for seconds in (120, 30, 30):

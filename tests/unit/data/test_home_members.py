@@ -44,9 +44,9 @@ def test_member_has_data_that_belongs_on_one_node(world, mounts, labels, more, i
     assert homes.is_member(world.store, world.declare("db", mounts, labels, **more)) == is_member
 
 
-@pytest.mark.parametrize(("level", "count", "members"), [(12, 32, 32), (12, 33, 0), (11, 2, 0)])
-def test_home_needs_level_12_and_a_stack_of_limited_size(level, count, members):
-    world = DataWorld(level)
+@pytest.mark.parametrize(("count", "members"), [(32, 32), (33, 0)])
+def test_home_needs_a_stack_of_limited_size(count, members):
+    world = DataWorld()
     services = [
         world.declare("web", "", HOME),
         *(world.declare(f"s{n}", f"v{n}", HOME) for n in range(count)),

@@ -2,12 +2,10 @@
 
 import pytest
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Stack
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import GiB
 from tests.unit.data.test_volume_claims import Swarm
 
@@ -31,8 +29,8 @@ def declare(*volumes, image="", replicas=1, labels=None, on="", memory=0):
 
 
 class Site(Swarm):
-    def __init__(self, level=NEWEST):
-        super().__init__(level)
+    def __init__(self):
+        super().__init__()
 
     def add(self, stack="shop", networks=(), **services):
         """Create the services at once. Return the nodes of their tasks."""
@@ -80,10 +78,6 @@ def members(count=3, **more):
 )
 def test_number_of_nodes(services, nodes):
     assert len(Site().add(**services)) == nodes
-
-
-def test_data_is_spread_below_level_12():
-    assert len(Site(features.LEVEL_11).add(a=declare("a"), b=declare("b"))) == 2
 
 
 def test_first_node_fits_all_services():

@@ -20,7 +20,6 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.data.host_names import controller, restores, slots
 from swarm_agent.stacks.planning.databases import list_renamed_brokers
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.unit.data.test_volume_claims import NFS, mount, with_options
 
@@ -29,8 +28,8 @@ OLD, OTHER = "0123456789ab", "ba9876543210"
 
 
 class Swarm(ModelCluster):
-    def __init__(self, level=NEWEST, nodes=("n1",)):
-        super().__init__(level=level)
+    def __init__(self, nodes=("n1",)):
+        super().__init__()
         self.keeps_volumes = True
         for name in nodes:
             self.add_node(name)
@@ -133,19 +132,6 @@ def test_present_name_survives_an_upgrade_of_the_agents_and_a_removal(source):
     assert list(swarm.store.tasks.all()) == tasks
     swarm.undeploy()
     assert swarm.deploy(**same) == swarm.deploy(mounts=[source]) == swarm.crash() == names
-
-
-def test_name_survives_crashes_before_the_feature_level_rises():
-    swarm, same = Swarm(level=11), {"container": {"Image": "rabbitmq:3"}}
-    names = swarm.deploy_without_name(**same)
-    swarm.upgrade()
-    for _ in range(7):  # more than the history holds
-        assert swarm.crash() == names
-    assert not swarm.records
-    swarm.write(replace(swarm.store.cluster, feature_level=12))
-    swarm.advance(1)
-    swarm.undeploy()
-    assert swarm.deploy() == names
 
 
 def test_name_follows_a_slot_to_another_node():

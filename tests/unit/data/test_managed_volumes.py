@@ -97,19 +97,6 @@ def test_invalid_service_is_rejected(swarm, labels, more, error):
     assert_rejected(swarm, labels, more, error)
 
 
-@pytest.mark.parametrize(
-    ("labels", "more", "error"),
-    [
-        (MOVES, {"Mode": {"Replicated": {"Replicas": 2}}}, "allows one writer"),
-        (MOVES, {"UpdateConfig": {"Order": "start-first"}}, "start-first"),
-        (REPLICATED, {"Mounts": [mount(), mount("wal")]}, "same instant needs feature level 7"),
-        ({}, {}, "two writers, db and new"),
-    ],
-)
-def test_level_5_rejects_several_writers_or_volumes(labels, more, error):
-    assert_rejected(ManagedSwarm(level=5), labels, more, error)
-
-
 def assert_rejected(swarm, labels, more, error):
     swarm.start(MOVES)
     more = dict(more)
@@ -125,7 +112,6 @@ def assert_rejected(swarm, labels, more, error):
     [
         (lambda s: s.report("n2", volume_tools=()), "n2 has no rsync"),
         (lambda s: s.report("n1", volume_tools=()), "n1 has no rsync"),
-        (lambda s: s.write(replace(s.node("n2"), feature_level=4)), "below feature level 5"),
         (lambda s: s.report("n2", volumes=("data",)), "unrelated volume named data"),
         (lambda s: s.change("n2", availability="pause"), "n2 is paused"),
         (lambda s: s.change("n2", state=NodeState.DOWN), "n2 is down"),
@@ -137,15 +123,6 @@ def test_impossible_move_is_refused(swarm, prepare, error):
     swarm.start()
     prepare(swarm)
     with pytest.raises(UserError, match=error):
-        swarm.move("n2")
-
-
-@pytest.mark.parametrize("prepare", [lambda s: s.deploy("other"), lambda s: s.deploy(replicas=2)])
-def test_level_5_moves_no_volume_with_several_writers(prepare):
-    swarm = ManagedSwarm(level=5)
-    swarm.start()
-    prepare(swarm)
-    with pytest.raises(UserError, match="more than one writer"):
         swarm.move("n2")
 
 
@@ -328,13 +305,10 @@ def test_hung_step_does_not_keep_the_task_stopped(swarm, step, seconds):
     assert "timed out" in swarm.volume.results["move"].error
 
 
-@pytest.mark.parametrize(
-    ("old", "error"), [(["n1"], "below feature level 5"), (["n2", "n3"], "no other active")]
-)
-def test_drain_with_released_agents_reports_once(swarm, old, error):
+@pytest.mark.parametrize(("bare", "error"), [(["n1"], "n1 has no rsync"), (["n2", "n3"], "no other active")])
+def test_drain_without_tools_reports_once(swarm, bare, error):
     swarm.start(MOVES)
-    for name in old:
-        swarm.write(replace(swarm.node(name), feature_level=4))
+    for name in bare:
         swarm.report(name, volume_tools=())
     swarm.change("n1", availability="drain")
     index = swarm.store.index
@@ -344,7 +318,7 @@ def test_drain_with_released_agents_reports_once(swarm, old, error):
 
 
 def share_volume(labels):
-    swarm = ManagedSwarm(level=11)
+    swarm = ManagedSwarm()
     swarm.start(labels)
     swarm.deploy("worker", labels=labels)
     assert swarm.hosts() == swarm.hosts("worker") == ["n1"]
@@ -392,7 +366,7 @@ def test_next_move_takes_the_copy_that_the_writers_use():
 
 
 def test_writers_with_separate_copies_do_not_move():
-    swarm = ManagedSwarm(level=11)
+    swarm = ManagedSwarm()
     swarm.start(replicas=2)
     with pytest.raises(UserError, match="more than one writer"):
         swarm.move("n3")

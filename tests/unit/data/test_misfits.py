@@ -10,7 +10,7 @@ from swarm_agent.data.failover import standby_ranking, switchover
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.map import data_map
 from swarm_agent.data.placement.fit import MisfitKind
-from tests.lib.data_world import GROUP, NOW, DataWorld, label
+from tests.lib.data_world import GROUP, NOW, label
 
 REQUIRED = label("host-paths.require=/srv")
 
@@ -39,15 +39,6 @@ def test_only_a_standby_has_to_confirm_its_images(world):
     assert [find(world, node) for node in ("n2", "n3", "n4")] == [MisfitKind.IMAGE, None, None]
     world.describe("n3", standby_needs={"earlier": True})
     assert find(world, "n3") is MisfitKind.UNCHECKED
-    world.edit(world.node("n3"), feature_level=13)
-    assert find(world, "n3") is None
-
-
-def test_nothing_is_confirmed_below_level_14():
-    world = DataWorld(level=13)
-    build(world)
-    world.describe("n3", standby_needs={})
-    assert find(world, "n3") is None
 
 
 def test_reader_needs_its_image_too_unless_it_has_no_replicas(world):

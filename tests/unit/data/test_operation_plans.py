@@ -73,24 +73,18 @@ def test_backup_has_the_steps_of_its_consistency(world, labels, health, names, s
 
 
 @pytest.mark.parametrize(
-    ("labels", "level", "error"),
+    ("labels", "error"),
     [
-        (MOVES, 11, "no service configures backups"),
-        (SNAPSHOT, 11, "not in a btrfs pool"),
-        (DUMP, 11, "no task is running"),
-        (BACKUP | label("volume.backup.env-secret=env"), 11, "secret env not found"),
-        (BACKUP | label("volume.backup.consistency=live"), 10, "below feature level 11"),
-        (STOP_BACKUP, 4, "below feature level 5"),
+        (MOVES, "no service configures backups"),
+        (SNAPSHOT, "not in a btrfs pool"),
+        (DUMP, "no task is running"),
+        (BACKUP | label("volume.backup.env-secret=env"), "secret env not found"),
     ],
 )
-def test_impossible_backup_is_refused(world, labels, level, error):
+def test_impossible_backup_is_refused(world, labels, error):
     world.declare("db", "a", labels)
-    world.edit(world.node("n1"), feature_level=level)
     with refused(error):
         world.planner.plan_backup(world.record("a", "n1"))
-    if "level" in error:
-        world.edit(world.node("n1"), feature_level=level + 1)
-        assert not world.planner.plan_backup(world.volume())[0].operation.accepts_size
 
 
 def test_rekey_and_verification_do_only_what_is_asked(world):
@@ -254,10 +248,6 @@ def test_host_path_is_restored_only_with_its_label_and_never_moved(world):
     with refused("no service backs it up"):
         restore(world, "n1", name)
     world.declare("db", "/srv/x", BACKUP | label("host-paths.backup=/srv/x"))
-    world.edit(world.node("n1"), feature_level=10)
-    with refused("below feature level 11"):
-        restore(world, "n1", name)
-    world.edit(world.node("n1"), feature_level=11)
     assert restore(world, "n1", name)
     with refused("cannot be moved"):
         world.planner.plan_move(world.record(name, "n2"), world.node("n3"))

@@ -21,7 +21,6 @@ from tests.lib.data_world import (
     STOP_BACKUP,
     keep,
     label,
-    refused,
     result,
 )
 
@@ -232,9 +231,6 @@ def test_volume_without_a_standby_follows_the_failover_of_its_group(world):
         ("a", NOW, False),
         ("b", 0, False),
     ]
-    world.edit(world.node("n2"), feature_level=11)
-    with refused("below feature level 12"):
-        world.planner.plan_failover(world.volume(), "", HOUR)
 
 
 def test_split_volumes_are_moved_to_the_node_with_most_of_them(world):

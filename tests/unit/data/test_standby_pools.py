@@ -36,7 +36,7 @@ def begin(group, kind, target="n2", seconds=20, **fields):
 def test_only_surveyed_nodes_besides_the_owner_have_an_account(group):
     assert group.volume.offered == {"n2": (at(0),), "n3": (at(0),)}
     assert standby_pools.find_expected(replace(group.volume, owner="n2"), "n2") is None
-    assert standby_pools.reconcile(Group(level=12).store, group.volume).offered == {}
+    assert standby_pools.reconcile(group.store, replace(group.volume, replicated=False)).offered == {}
     begin(group, "remove")
     assert standby_pools.find_expected(group.volume, "n2") is None
 

@@ -30,9 +30,8 @@ def survey(world, volume, node="n2", **sent):
     ],
 )
 def test_node_is_surveyed_before_a_deletion_and_after_a_loss(world, fields, nodes):
-    world.edit(world.node("n2"), feature_level=7)
     world.describe("n3", volume_tools=("rsync",))
-    world.edit(world.node("n4"), feature_level=6)
+    world.describe("n4", volume_tools=())
     volume = world.record("a", "n1", **fields)
     assert [
         one for one in ("n1", "n2", "n3", "n4", "gone") if surveys.is_due(world.store, volume, one)

@@ -262,12 +262,13 @@ def test_first_start_away_from_an_existing_volume_warns(swarm):
     assert not swarm.warnings("own")
 
 
-def test_upgrade_fills_in_claims_from_task_history():
-    swarm = Swarm(level=1)
-    swarm.deploy()
+def test_new_leader_fills_in_missing_claims_from_task_history():
+    swarm = Swarm()
+    swarm.deploy(labels=PREFER)
     swarm.cycle("n1")
-    assert not len(swarm.store.volume_claims)
-    swarm.write(replace(swarm.store.cluster, feature_level=4))
+    deletions = (Delete("volumeclaim", one.id, one.version) for one in swarm.store.volume_claims.all())
+    assert swarm.commit((Group("claims", tuple(deletions)),)) == (True,)
+    swarm.new_leader()
     swarm.settle()
     assert "in use on n2: earlier data was left on n1" in swarm.warnings()
 

@@ -14,7 +14,6 @@ from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.operations import planning
-from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import PREFER
 
@@ -22,13 +21,8 @@ BACKED_UP = label("backup.repository=/backups backup.secret=password backup.cons
 
 
 @pytest.fixture
-def level():
-    return NEWEST
-
-
-@pytest.fixture
-def swarm(level):
-    return ManagedSwarm(level)
+def swarm():
+    return ManagedSwarm()
 
 
 @pytest.mark.parametrize("labels", [PREFER, MOVES])
@@ -127,7 +121,6 @@ def test_claim_of_a_removed_service_does_not_override_a_later_one(swarm):
     assert swarm.volume.owner == "n1"
 
 
-@pytest.mark.parametrize("level", [5])  # later levels look for backups first, which no node of the model does
 def test_removed_volume_starts_empty(pruned):
     pruned.write(*pruned.planner.plan_removal(pruned.volume, force=True))
     pruned.complete()
@@ -145,7 +138,7 @@ def test_deleted_volume_without_another_copy_is_forgotten(swarm):
 
 @pytest.mark.parametrize("named_by", ["service", "target", "nothing"])
 def test_earlier_passwords_of_backups_are_kept(named_by):
-    swarm = ManagedSwarm(level=6)
+    swarm = ManagedSwarm()
     swarm.write(Secret(id="s", spec=SecretSpec(name="password")))
     if named_by == "service":
         swarm.start(BACKED_UP)

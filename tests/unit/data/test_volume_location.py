@@ -17,7 +17,7 @@ from tests.unit.data.test_volume_claims import PREFER, mount
 
 @pytest.fixture
 def swarm():
-    return ManagedSwarm(level=6)
+    return ManagedSwarm()
 
 
 def list_claimed(swarm):
@@ -37,10 +37,7 @@ def point_claim_at(swarm, node, **fields):
 
 
 @pytest.mark.parametrize("labels", [None, MOVES, REPLICATED])
-@pytest.mark.parametrize("level", [5, 6, 7])
-def test_use_changes_the_record_and_the_claims_in_one_write(level, labels):
-    """A leader of an earlier release would otherwise follow the claim back."""
-    swarm = ManagedSwarm(level)
+def test_use_changes_the_record_and_the_claims_in_one_write(swarm, labels):
     swarm.start(labels)
     swarm.move("n3")
     selected = selection.select_claims(swarm.store, "data")

@@ -252,11 +252,7 @@ def test_volume_is_new_for_a_minute_after_its_first_task(world, age, is_new):
     ],
 )
 def test_first_backup_is_planned_or_reported_as_missing(world, consistency, fields, state):
-    given = (
-        world.store,
-        world.record("a", "n1", backup_due=1, **fields),
-        replace(POLICY, consistency=consistency),
-    )
+    given = world.record("a", "n1", backup_due=1, **fields), replace(POLICY, consistency=consistency)
     assert (first_backups.is_planned(*given), first_backups.is_missing(*given)) == state
 
 
@@ -311,7 +307,7 @@ def test_task_waits_unless_the_lookup_finds_no_backups(world, sent, state, code,
 
 def test_backups_that_are_found_late_fail_the_backup_until_the_user_accepts(world):
     world.place("db", "a", "n1", BACKUP)
-    volume = lookups.note_failure(world.store, look_up(world, "due", epoch=1), "timeout")
+    volume = lookups.set_state(look_up(world, "due", epoch=1), "failed", "timeout")
     assert "could not be checked for earlier backups (timeout)" in lookups.describe(volume)
     (volume,) = world.planner.plan_backup(volume)
     volume, error = lookups.apply_report(volume, volume.operation, VolumeReport(id="", backups=(LAST,)))

@@ -37,7 +37,7 @@ class SteppedSwarm(ManagedSwarm):
 
 @pytest.fixture
 def swarm():
-    return SteppedSwarm(level=6)
+    return SteppedSwarm()
 
 
 def test_every_step_has_a_rule_with_a_timeout():
@@ -138,7 +138,9 @@ def test_copy_into_the_pool_can_be_abandoned(swarm, step, how):
     swarm.deploy(labels=REPLICATED)
     swarm.reach(step)
     assert swarm.hosts() == (["n1"] if step == "copy" else [])
-    assert [(s.action, s.final) for s in list_steps(swarm.store, "n1")] == [("stage", step == "sync")]
+    assert [(s.action, s.final) for s in list_steps(swarm.store, "n1") if s.operation] == [
+        ("stage", step == "sync")
+    ]
     if how == "cancel":
         swarm.write(*swarm.planner.plan_cancellation("data", force=False))
     elif how == "label":
@@ -155,18 +157,6 @@ def test_overdue_installation_is_a_finding(swarm):
     swarm.advance(200)
     assert swarm.hosts() == []
     assert "VOLUME_OPERATION_STUCK" in swarm.list_findings()
-
-
-def test_level_5_gets_no_new_step_or_field():
-    swarm = SteppedSwarm(level=5)
-    swarm.start()
-    for _ in range(2):
-        swarm.begin_move("n2")
-        operation = swarm.volume.operation
-        assert (operation.steps, operation.source, operation.failures) == (operations.STEPS["move"], "", 0)
-        swarm.answer(error="full")
-    swarm.deploy(labels=REPLICATED)
-    assert swarm.volume.operation.steps == operations.STEPS["adopt"]
 
 
 def end_task(swarm, state, **status):

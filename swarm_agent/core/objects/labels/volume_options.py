@@ -60,10 +60,6 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     exclude: tuple[str, ...] = ()  # patterns; those that begin with a slash match from the volume's root
     load: bool | None = None  # level 12: whether verifications load dumps by themselves; None: with a target
 
-    @property
-    def needs_level_11(self) -> bool:
-        return self.consistency in LIVE_CONSISTENCIES or bool(self.exclude)
-
 
 class VolumePolicy(NamedTuple):
     """Durations are nanoseconds."""

@@ -1,4 +1,4 @@
-"""The intent that a node leaves the swarm (feature level 12). See ``data.departures``."""
+"""The intent that a node leaves the swarm. See ``data.departures``."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ _MAX_WRITERS: Final = 256
 
 
 class SlotHostName(Record, frozen=True, kw_only=True, tag="slothostname"):
-    """Feature level 12. ``id`` is ``<service>/<slot or node>/<data>``, so it outlives its service."""
+    """``id`` is ``<service>/<slot or node>/<data>``, so it outlives its service."""
 
     data: str  # the name of a volume, or the source of a bind mount
     service: str

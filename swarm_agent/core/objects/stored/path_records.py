@@ -1,4 +1,4 @@
-"""Which nodes have a path that services mount (feature level 10)."""
+"""Which nodes have a path that services mount."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ class HostPath(Record, frozen=True, kw_only=True, tag="hostpath"):
 
     present: tuple[str, ...] = ()  # a node that is down is neither present nor absent
     absent: dict[str, PathState] = {}
-    unchecked: tuple[str, ...] = ()  # their agents are too old to check
+    unchecked: tuple[str, ...] = ()  # only in a plan: the nodes that have yet to join
     seen: dict[str, str] = {}  # the host names of the nodes that have ever had it
     creating: tuple[str, ...] = ()
     per_node: bool = False  # it was created for a global service
     writers: tuple[str, ...] = ()  # the stacks that have mounted it writable
-    given_up: bool = False  # level 11: an operator had it created empty after a restore
+    given_up: bool = False  # an operator had it created empty after a restore
 
 
 class PathSurvey(Part, frozen=True, kw_only=True):
     """Which nodes have a path at present, by id."""
 
     present: tuple[str, ...] = ()
-    unknown: tuple[str, ...] = ()  # they are down, too old, or could not check it
+    unknown: tuple[str, ...] = ()  # they are down, or could not check it
     existed: bool = False  # a node had it while a service used it

@@ -1,4 +1,4 @@
-"""What a node reports about its pool for replicated volumes (feature level 13)."""
+"""What a node reports about its pool for replicated volumes."""
 
 from __future__ import annotations
 

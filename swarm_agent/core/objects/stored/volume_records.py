@@ -1,4 +1,4 @@
-"""The stored state of a managed volume (feature level 5). Times are the leader's, in nanoseconds."""
+"""The stored state of a managed volume. Times are the leader's, in nanoseconds."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ class VolumeStandby(_Part, frozen=True, kw_only=True):
     epoch: int = 0  # a snapshot of another epoch is never promoted
     attempted_at: int = 0
     error: str = ""  # of the last attempt
-    failures: int = 0  # consecutive ones (feature level 7, like the next)
+    failures: int = 0  # consecutive ones
     failed_at: int = 0
-    lost_snapshot: int = 0  # it was confirmed, and the pool has lost it since (feature level 13)
+    lost_snapshot: int = 0  # it was confirmed, and the pool has lost it since
 
 
 class KeptCopy(_Part, frozen=True, kw_only=True):
@@ -30,9 +30,9 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
     name: str  # "": only staged data or snapshots
     reason: str  # "moved", "partial" (no name), or "diverged": it may have data that the owner lacks
     at: int = 0
-    snapshot: int = 0  # the copy is this snapshot of a standby, and has no name (feature level 6)
-    verified: bool = False  # partial: its node has confirmed that data remains (feature level 7)
-    is_ahead: bool = False  # a snapshot from a time that the managers' state has lost (feature level 13)
+    snapshot: int = 0  # the copy is this snapshot of a standby, and has no name
+    verified: bool = False  # partial: its node has confirmed that data remains
+    is_ahead: bool = False  # a snapshot from a time that the managers' state has lost
 
     @property
     def id(self) -> str:
@@ -41,7 +41,7 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
 
 
 class InstantCopy(_Part, frozen=True, kw_only=True):
-    """What a backup's point-in-time copy has cost (feature level 12). Durations are nanoseconds."""
+    """What a backup's point-in-time copy has cost. Durations are nanoseconds."""
 
     size: int = 0
     is_snapshot: bool = False  # of a pool, which has neither of the limits
@@ -59,20 +59,20 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     group: str = ""  # the same for volumes that were backed up together; only in reports
     history: str = ""  # in a listing, and in a volume's ``last_backup`` once that history has ended
     swarm: str = ""  # the id of the swarm that made it; only in a listing
-    host: str = ""  # Level 11, like the rest, which are only in a listing.
+    host: str = ""  # This and the rest are only in a listing.
     lineage: str = ""  # see ``objects.backup_choice``
     order: int = 0  # sorts backups as they were made
     since: int = 0  # the ``order`` of its history's first backup; 0: its own, or unknown
     shrunk_from: str = ""  # Also in ``last_backup``, like the next. The id of the last backup of normal size.
     former_size: int = 0  # of that backup
     is_empty: bool = False  # a dump of a few bytes whose size nobody has accepted
-    instant: InstantCopy | None = None  # Level 12. Only in ``last_backup`` and in the report of a backup.
-    # Level 13. "instant": a point-in-time copy replaced the dump. "files": no such copy was possible.
+    instant: InstantCopy | None = None  # Only in ``last_backup`` and in the report of a backup.
+    # "instant": a point-in-time copy replaced the dump. "files": no such copy was possible.
     fallback: str = ""
 
 
 class DumpLoad(_Part, frozen=True, kw_only=True):
-    """A verification's load of a database's dump into a scratch container (feature level 12)."""
+    """A verification's load of a database's dump into a scratch container."""
 
     state: str  # "loaded", "failed", "skipped" or "no-dump"; until then "expected" or "possible"
     detail: str = ""  # what the server has read, or the cause
@@ -82,7 +82,7 @@ class DumpLoad(_Part, frozen=True, kw_only=True):
 
 
 class BackupHealth(_Part, frozen=True, kw_only=True):
-    """What reading a repository has shown (feature level 10). See ``data.backups.control.health``."""
+    """What reading a repository has shown. See ``data.backups.control.health``."""
 
     verified: VolumeBackup | None = None  # the newest backup that was read completely
     verified_at: int = 0
@@ -93,32 +93,32 @@ class BackupHealth(_Part, frozen=True, kw_only=True):
     damaged_at: int = 0
     repaired_at: int = 0  # of the last attempt
     damaged_backups: tuple[str, ...] = ()  # the ids of those that a repair and a new backup did not complete
-    load: DumpLoad | None = None  # Level 12, like the next. The last one of the newest backup.
+    load: DumpLoad | None = None  # The last one of the newest backup.
     failed_load: DumpLoad | None = None  # until a later one succeeds
 
 
 class BackupRepository(_Part, frozen=True, kw_only=True):
-    """The repository of a volume's last backup (feature level 6)."""
+    """The repository of a volume's last backup."""
 
     location: str  # as in ``BackupPolicy``
     checks: int = 0  # how many it has passed
     checked_at: int = 0
     health: BackupHealth = BackupHealth()
-    other_writer: VolumeBackup | None = None  # Level 11. A recent backup of another swarm.
+    other_writer: VolumeBackup | None = None  # A recent backup of another swarm.
 
 
 class BackupLookup(_Part, frozen=True, kw_only=True):
-    """Whether the repository of a new volume already has backups (feature level 10)."""
+    """Whether the repository of a new volume already has backups."""
 
     location: str  # as in ``BackupPolicy``
     state: str = "due"  # see ``data.backups.restore.lookups``
     error: str = ""
-    retry_at: int = 0  # Level 12. When to repeat the last lookup, if it finds the directory unmounted.
-    backup_of: str = ""  # Level 13. The folder's other name, if that has the newest backup.
+    retry_at: int = 0  # When to repeat the last lookup, if it finds the directory unmounted.
+    backup_of: str = ""  # The folder's other name, if that has the newest backup.
 
 
 class OutsideData(_Part, frozen=True, kw_only=True):
-    """A place where a volume's writer can store data that the volume's copies lack (feature level 10)."""
+    """A place where a volume's writer can store data that the volume's copies lack."""
 
     path: str  # in the container
     kind: str  # "anonymous", "bind" or "volume": a mount of the container; "host": a mount point on its node
@@ -129,7 +129,7 @@ class OutsideData(_Part, frozen=True, kw_only=True):
 
 
 class StateBackup(_Part, frozen=True, kw_only=True):
-    """The backups of the swarm's own state to a target (feature level 6)."""
+    """The backups of the swarm's own state to a target."""
 
     location: str
     history: str = ""  # as in ``ManagedVolume``
@@ -140,7 +140,6 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     checks: int = 0
     checked_at: int = 0
     health: BackupHealth = BackupHealth()
-    # Feature level 10:
     digest: str = ""  # of the state in ``last_backup`` (``state_changes``); "": unknown
     requested_index: int = 0  # a client waits for an attempt that starts at this index of the log or later
     attempted_index: int = 0  # at the start of the last attempt
@@ -148,7 +147,7 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     scheduled_at: int = 0  # the start of the last scheduled backup that was stored
     pruned_at: int = 0  # when retention was last applied to the other backups
     secret: str = ""  # the name of the last secret that is known to open the repository
-    other_writer: VolumeBackup | None = None  # Level 11. As in ``BackupRepository``.
+    other_writer: VolumeBackup | None = None  # As in ``BackupRepository``.
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):
@@ -165,28 +164,28 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     automatic: bool = False
     snapshot: int = 0
     parent: int = 0  # the snapshot of the previous step
-    group: tuple[str, ...] = ()  # the volumes that get ``snapshot`` at one instant (feature level 7)
-    copy: KeptCopy | None = None  # restore: its source instead of a backup (feature level 7)
+    group: tuple[str, ...] = ()  # the volumes that get ``snapshot`` at one instant
+    copy: KeptCopy | None = None  # restore: its source instead of a backup
     existing: str = "fail"  # as in ``VolumeStep``
     remaining: tuple[str, ...] = ()  # prune, remove: the nodes that follow ``target``
     backup: BackupPolicy | None = None
     backup_id: str = ""  # restore: a restic snapshot, or "latest"
     backup_of: str = ""  # restore: the volume's name in the repository
-    restored: VolumeBackup | None = None  # restore: the backup that was fetched (feature level 11)
-    host_names: dict[str, str] = {}  # restore: those of that backup, as in ``VolumeReport`` (level 12)
-    deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted (feature level 10)
+    restored: VolumeBackup | None = None  # restore: the backup that was fetched
+    host_names: dict[str, str] = {}  # restore: those of that backup, as in ``VolumeReport``
+    deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted
     deleted_count: int = 0  # of all that it deleted
-    accepts_size: bool = False  # backup: it counts as normal, however much it has shrunk (feature level 11)
-    load: DumpLoad | None = None  # verify (feature level 12)
-    removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)
+    accepts_size: bool = False  # backup: it counts as normal, however much it has shrunk
+    load: DumpLoad | None = None  # verify
+    removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown
     loss: int = 0  # failover: the period whose writes may be missing
-    former_owner: str = ""  # failover: a node id (feature level 14)
-    may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner (feature level 13)
-    written_until: int = 0  # restore: that of the data which it has replaced (feature level 14)
+    former_owner: str = ""  # failover: a node id
+    may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner
+    written_until: int = 0  # restore: that of the data which it has replaced
     size: int = 0  # bytes in the first pass
-    source: str = ""  # move (level 6), failover (level 14): the node to return to if the task cannot start
-    failures: int = 0  # of the attempts just before this one (feature level 6)
-    omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out (feature level 10)
+    source: str = ""  # move, failover: the node to return to if the task cannot start
+    failures: int = 0  # of the attempts just before this one
+    omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out
     deadline: int = 0  # of the current step; 0 in records of earlier releases
     started_at: int = 0
     finished_at: int = 0
@@ -207,26 +206,22 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     last_snapshot: int = 0
     last_backup: VolumeBackup | None = None  # the last successful one
     backup_due: int = 0  # scheduled backups up to this time have been started
-    # Level 6. Tags the backups of the present data. Cleared when other data replaces it.
+    # Tags the backups of the present data. Cleared when other data replaces it.
     history: str = ""
     repository: BackupRepository | None = None
-    surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
-    # Level 13. The snapshots that each of them may have: any up to the first number, and the other numbers.
+    surveyed: tuple[str, ...] = ()  # The nodes whose snapshots this record accounts for.
+    # The snapshots that each of them may have: any up to the first number, and the other numbers.
     offered: dict[str, tuple[int, ...]] = {}
-    verification: VolumeOperation | None = (
-        None  # Level 10. It only reads backups, so it runs beside the others.
-    )
-    awaits_first_backup: bool = False  # Level 10. It is new, so that backup may stop its task at any time.
-    backup_secret: str = ""  # Level 10. The name of the last secret that is known to open ``repository``.
-    lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.
-    outside: tuple[OutsideData, ...] = ()  # Level 10, as is the next. The result of the last inspection.
+    verification: VolumeOperation | None = None  # It only reads backups, so it runs beside the others.
+    awaits_first_backup: bool = False  # It is new, so that backup may stop its task at any time.
+    backup_secret: str = ""  # The name of the last secret that is known to open ``repository``.
+    lookup: BackupLookup | None = None  # Until the volume is known to displace no backups.
+    outside: tuple[OutsideData, ...] = ()  # The result of the last inspection.
     inspected: str = ""  # the id of the container that was inspected when it started
-    # Level 11. The periods whose writes the data lacks because of restores, oldest first.
+    # The periods whose writes the data lacks because of restores, oldest first.
     gaps: tuple[tuple[int, int], ...] = ()
-    diverged_since: int = (
-        0  # Level 13. The snapshot of its first failover: later copies may have lost writes.
-    )
-    # Level 13, like the next two; see ``data.failover``.
+    diverged_since: int = 0  # The snapshot of its first failover: later copies may have lost writes.
+    # For the next three, see ``data.failover``.
     broken_at: int = 0  # since when the owner reports a fault of its pool, or a condition that breaks it
     written_until: int = 0  # no task has written since; 0: one may be writing
     leased_until: int = 0  # the owner is granted no lease after this time; 0: no limit

@@ -12,10 +12,8 @@ from swarm_agent.core.api.leader.execute import note
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.core.manager.backup import parse_backup_key
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import BackUpState
-from swarm_agent.core.objects.errors import Unimplemented
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.store import rehearsal
@@ -49,9 +47,7 @@ async def inspect_target(backend: Reader, _request: Request) -> Response:
     return json_response(msgspec.to_builtins(show_state_backup(backend.store, backend.now())))
 
 
-async def parse_target_backup(backend: Reader, _request: Request) -> BackUpState:
-    if backend.store.feature_level < features.LEVEL_10:
-        raise Unimplemented("a backup to the target on request needs feature level 10: upgrade every manager")
+async def parse_target_backup(_backend: Reader, _request: Request) -> BackUpState:
     return BackUpState()
 
 
@@ -61,7 +57,7 @@ async def recover(backend: Backend, request: Request) -> Response:
 
 
 async def rehearse(backend: Backend, request: Request) -> Response:
-    """Like ``recover``. It has its own route, because an earlier release would ignore a parameter."""
+    """Like ``recover``, but the restored swarm is a rehearsal."""
     mode = rehearsal.CONNECTED if flag(request, "AllowCalls") else rehearsal.ISOLATED
     return await _restore(backend, request, mode)
 

@@ -20,9 +20,8 @@ from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.leader.execute import at_leader, note
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.http.server import CHUNK, HttpError, Request, Streamed
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ReportBackupDamage
-from swarm_agent.core.objects.errors import FailedPrecondition, SwarmError, Unimplemented, strip_rpc_prefix
+from swarm_agent.core.objects.errors import FailedPrecondition, SwarmError, strip_rpc_prefix
 from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeStep
 from swarm_agent.data.api.operation_writes import complete_backup
 from swarm_agent.data.api.volume_operations import parse_backup_id, parse_list_backups
@@ -115,8 +114,6 @@ async def _open(
     from swarm_agent.data.backups.repository import restic  # noqa: PLC0415 - few managers need it
 
     store = backend.store
-    if store.feature_level < features.LEVEL_10:
-        raise Unimplemented("reading the files of a backup needs feature level 10: upgrade every manager")
     path, wanted = _parse_path(request), parse_backup_id(request.query.get("backup")) or "latest"
     policy = complete_backup(store, (await parse_list_backups(backend, request, name)).backup, name)
     planning.check_secrets(store, policy)

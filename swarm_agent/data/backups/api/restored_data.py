@@ -10,10 +10,8 @@ from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.http.server import Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import GiveUpData
-from swarm_agent.core.objects.errors import Unimplemented
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
@@ -97,7 +95,5 @@ async def inspect(backend: Reader, _request: Request) -> Response:
     return json_response(msgspec.to_builtins(view))
 
 
-async def parse_give_up(backend: Reader, request: Request) -> GiveUpData:
-    if backend.store.feature_level < features.LEVEL_11:
-        raise Unimplemented("continuing without lost data needs feature level 11: upgrade every manager")
+async def parse_give_up(_backend: Reader, request: Request) -> GiveUpData:
     return GiveUpData(normalise(parse_json(await request.body()), GiveUpRequest).names or ())

@@ -1,4 +1,4 @@
-"""The requests with which a client has a restore planned (feature level 13)."""
+"""The requests with which a client has a restore planned."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.commands import StartVolumeOperation
-from swarm_agent.data.api.volume_operations import parse_restore, require_restore_plans
+from swarm_agent.data.api.volume_operations import parse_restore
 from swarm_agent.data.backups.api.restore_views import PLAN
 from swarm_agent.data.backups.restore import plans
 from swarm_agent.data.backups.restore.plans import RestoreSelection
@@ -16,7 +16,6 @@ from swarm_agent.data.backups.restore.plans import RestoreSelection
 
 async def select(backend: Reader, request: Request) -> Response:
     """``scope``: auto, lost or all. Without ``stack``, all volumes with backups are considered."""
-    require_restore_plans(backend)
     if (scope := request.query.get("scope", "auto")) not in plans.SCOPES:
         raise HttpError(400, f"scope {scope!r} is none of {', '.join(plans.SCOPES)}")
     selection: RestoreSelection = plans.select_volumes(backend.store, request.query.get("stack", ""), scope)
@@ -24,5 +23,4 @@ async def select(backend: Reader, request: Request) -> Response:
 
 
 async def parse_plan(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
-    require_restore_plans(backend)
     return replace(await parse_restore(backend, request, wanted), operation=PLAN, dry_run=True)

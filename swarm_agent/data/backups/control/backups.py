@@ -11,9 +11,8 @@ from msgspec.structs import replace
 from swarm_agent.core.control.extensions import RetentionRule
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.scheduler.feasibility import options_of
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.backup_choice import ORIGINAL, BackupOwner
-from swarm_agent.core.objects.errors import Conflict, InvalidSpec, Unimplemented
+from swarm_agent.core.objects.errors import Conflict, InvalidSpec
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.kept_volumes import complete_spec, is_kept
 from swarm_agent.core.objects.labels.backup_scope import (
@@ -224,14 +223,7 @@ def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
     targets = list_targets(swarm_labels)
     if targets == list_targets(view.cluster.spec.labels if view.cluster else None):
         return
-    if not has_level_6(view):
-        raise Unimplemented("backup targets need feature level 6: upgrade every manager")
-    level = view.cluster.feature_level if view.cluster else 0
     for settings in targets.values():
-        if "verify" in settings and level < features.LEVEL_10:
-            raise Unimplemented(
-                "the setting verify of a backup target needs feature level 10: upgrade every manager"
-            )
         Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
     for service in view.services.all():
         if name := service.spec.labels.get(TARGET_LABEL):
@@ -342,35 +334,9 @@ def _check_commands(backup: BackupPolicy, owner: str) -> list[str]:
     return warnings
 
 
-def has_level_6(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_6
-
-
-def has_level_10(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
-
-
-def has_level_11(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11
-
-
-def can_verify(view: View, node_id: str) -> bool:
-    """Whether a node has the steps ``verify`` and ``repair``. Otherwise ``forget`` checks the repository."""
-    node = view.nodes.get(node_id)
-    return bool(
-        node and view.cluster and min(node.feature_level, view.cluster.feature_level) >= features.LEVEL_10
-    )
-
-
-def may_freeze(view: View, node_id: str) -> bool:
-    """Whether a node makes point-in-time copies. For an unknown node, the swarm's level decides."""
-    levels = [one.feature_level for one in (view.cluster, view.nodes.get(node_id)) if one is not None]
-    return min(levels, default=0) >= features.LEVEL_12
-
-
-def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
+def assign_history(volume: ManagedVolume, operation_id: str) -> ManagedVolume:
     """Begin a history with the first backup of a volume's present data."""
-    return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
+    return replace(volume, history=volume.history or operation_id[:8])
 
 
 def end_history(volume: ManagedVolume) -> ManagedVolume:
@@ -384,13 +350,13 @@ def build_owner(view: View, name: str) -> BackupOwner:
     """Return what identifies the swarm's own backups of a volume, or of its state."""
     if (cluster := view.cluster) is None:
         return BackupOwner()
-    owner = BackupOwner(swarm=cluster.id, lineage=cluster.lineage or (ORIGINAL if has_level_11(view) else ""))
+    owner = BackupOwner(swarm=cluster.id, lineage=cluster.lineage or ORIGINAL)
     record = cluster.state_backup if name == STATE_REPOSITORY else view.volumes.get(name)
     return replace(owner, history=record.history, last=record.last_backup) if record else owner
 
 
 def summarize(backup: VolumeBackup) -> VolumeBackup:
-    """Return the part of a listed backup that a record keeps from feature level 11 on."""
+    """Return the part of a listed backup that a record keeps."""
     return VolumeBackup(
         id=backup.id,
         at=backup.at,
@@ -405,28 +371,25 @@ def complete_step(
     view: View, volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep
 ) -> VolumeStep:
     """Add what protects the repository's earlier backups."""
-    node, backup = view.nodes.get(volume.owner), step.backup
+    backup = step.backup
     if operation.kind == "rekey" and operation.forced:
         step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
     is_renamed = backup is not None and operation.kind != "restore" and has_other_secret(volume, backup)
     if is_renamed and not _is_state_secret(view, volume.backup_secret):
         step = add_former_secret(view, step, volume.backup_secret)
-    if operation.kind != "backup" or backup is None or not has_level_6(view):
+    if operation.kind != "backup" or backup is None:
         return step
-    if node is None or node.feature_level < features.LEVEL_6 or not volume.history:
+    if not volume.history:
         step = replace(step, backup=replace(backup, keep=()))  # retention would apply to all histories
     known = volume.repository
-    # An earlier release did not record the location.
+    # A restore into a new record notes its backup, but no location.
     exists = known.location == backup.repository if known else volume.last_backup is not None
-    known = known or BackupRepository(location="")
-    checks = operation.started_at >= known.checked_at + CHECK_INTERVAL and not can_verify(view, volume.owner)
     return replace(
         step,
-        check_number=known.checks + 1 if checks else 0,
         history=volume.history,
         repository_exists=exists and not operation.forced,
         started_at=operation.started_at,
-        may_freeze=may_freeze(view, volume.owner),
+        may_freeze=True,
     )
 
 
@@ -434,7 +397,7 @@ def _drop_later_passwords(view: View, step: VolumeStep, at: int) -> VolumeStep:
     """Keep the key that was the newest at the request: the state in the target may lack a later password."""
     versions = list_versions(view, step.backup.secret) if step.backup else []
     known = tuple(dict.fromkeys(content.data for content in versions if content.created_at <= at))
-    if not known or not has_level_10(view):
+    if not known:
         return step
     return replace(step, password=known[0], former_passwords=known[1 : FORMER_PASSWORDS + 1])
 
@@ -450,13 +413,9 @@ def has_other_secret(volume: ManagedVolume, backup: BackupPolicy) -> bool:
     return is_same and volume.backup_secret not in ("", backup.secret)
 
 
-def apply_report(
-    view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
-) -> ManagedVolume:
+def apply_report(volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport) -> ManagedVolume:
     """Record what a successful step has stored."""
     known = volume.repository
-    if operation.steps[0] == "forget":
-        return record_check(volume, report, operation.started_at)
     if operation.backup is not None and operation.kind == "rekey" and volume.backup_secret:
         is_known = known is not None and known.location == operation.backup.repository
         return replace(volume, backup_secret=operation.backup.secret) if is_known else volume
@@ -465,18 +424,18 @@ def apply_report(
     if not operation.backup_id:  # otherwise it has yet to be verified
         volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
     location = operation.backup.repository
-    if has_level_6(view) and (known is None or known.location != location or operation.forced):
+    if known is None or known.location != location or operation.forced:
         # after --new-repository, it may still be the damaged one
         health = known.health if known and known.location == location else BackupHealth()
         health = replace(health, verified=None, attempted_at=0, error="", failures=0)
-        new = BackupRepository(location=location, health=health)
-        volume = replace(volume, repository=new, backup_secret="")
-    if has_level_11(view) and volume.repository:
-        volume = replace(volume, repository=replace(volume.repository, other_writer=report.other_writer))
-    if has_level_10(view):
-        secret = volume.backup_secret or operation.backup.secret
-        volume = replace(volume, backup_secret=secret, awaits_first_backup=False)
-    return volume
+        known = BackupRepository(location=location, health=health)
+        volume = replace(volume, backup_secret="")
+    return replace(
+        volume,
+        repository=replace(known, other_writer=report.other_writer),
+        backup_secret=volume.backup_secret or operation.backup.secret,
+        awaits_first_backup=False,
+    )
 
 
 def record_check(volume: ManagedVolume, report: VolumeReport, at: int) -> ManagedVolume:
@@ -494,7 +453,7 @@ def list_versions(view: View, name: str) -> list[Content]:
 
 def list_former_passwords(view: View, backup: BackupPolicy) -> tuple[bytes, ...]:
     distinct = tuple(dict.fromkeys(content.data for content in list_versions(view, backup.secret)))
-    return distinct[1 : FORMER_PASSWORDS + 1] if has_level_6(view) else ()
+    return distinct[1 : FORMER_PASSWORDS + 1]
 
 
 def add_former_secret(view: View, step: VolumeStep, name: str) -> VolumeStep:
@@ -509,7 +468,7 @@ def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> 
     versions, known, last = list_versions(view, backup.secret), volume.repository, volume.results.get("rekey")
     if versions and has_other_secret(volume, backup):
         return last.finished_at + REKEY_RETRY if last and last.error else versions[0].created_at
-    if len(versions) < 2 or not has_level_6(view) or volume.last_backup is None:
+    if len(versions) < 2 or volume.last_backup is None:
         return 0
     if known is not None and known.location != backup.repository:
         return 0

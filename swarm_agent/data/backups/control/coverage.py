@@ -74,13 +74,11 @@ def _add_method(view: View, store: DataStore, images: Mapping[str, ImageFacts]) 
     user, backup = found
     image = images.get(defaults.container(user.service.spec.task_template).image or "")
     method = backups.choose_method(user.service, user.mounts[store.volume], backup, image)
-    may_freeze = backups.may_freeze(view, volume.owner if volume else "")
-    if may_freeze and method.kind == "recipe" and not backup.database:
+    if method.kind == "recipe" and not backup.database:
         combined = methods.combine_methods([method, *_list_methods(view, store.volume, backup, images)])
         # Only the node sees whether the exclusions cover the other server.
         method = method if combined.kind == "unsafe" and backup.exclude else combined
-    is_too_old = method.kind == "instant" and not may_freeze
-    if method.kind != "unsafe" and not is_too_old:
+    if method.kind != "unsafe":
         excluded = f", without {', '.join(backup.exclude)}" if backup.exclude else ""
         return store._replace(method=method.text + excluded)
     last = volume.results.get("backup") if volume else None

@@ -1,4 +1,4 @@
-"""Decides when a verification also loads a database's dump, and records the result (feature level 12). Pure.
+"""Decides when a verification also loads a database's dump, and records the result. Pure.
 
 1. Loads are automatic if the service names a backup target, unless its label ``backup.load`` decides.
 2. Every scheduled verification then loads the dump. Only the node knows whether a backup has one.
@@ -12,7 +12,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.update import going
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.volume_options import TARGET_LABEL, BackupPolicy
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
@@ -30,11 +29,6 @@ DELAY = MINUTE  # after a deployment, whose tasks need the node first
 RETRY = 6 * HOUR  # a load downloads the whole backup
 RESTRICTED_TIMEOUT = 6 * HOUR  # the node's other verifications wait for a load
 RESULTS = ("loaded", "failed", "skipped", "no-dump")
-
-
-def can_load(view: View, node_id: str) -> bool:
-    node, cluster = view.nodes.get(node_id), view.cluster
-    return bool(node and cluster and min(node.feature_level, cluster.feature_level) >= features.LEVEL_12)
 
 
 def may_run(view: View, volume: ManagedVolume, node: Node) -> bool:
@@ -62,7 +56,7 @@ def _get_image(user: VolumeUser) -> str:
 def _find_automatic(view: View, volume: ManagedVolume) -> tuple[VolumeUser, BackupPolicy] | None:
     """Return the volume's writer and its settings if loads are automatic."""
     found = managed.find_backup_writer(view, volume.id)
-    if found is None or view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
+    if found is None:
         return None
     user, policy = found
     is_on = TARGET_LABEL in user.service.spec.labels if policy.load is None else policy.load
@@ -95,7 +89,7 @@ def plan_automatic(view: View, volume: ManagedVolume, health: BackupHealth) -> D
 def find_due_time(view: View, volume: ManagedVolume, health: BackupHealth, now: int) -> int:
     """Return when a verification is due for the sake of its load; 0: only by its schedule."""
     found, backup, last = _find_automatic(view, volume), volume.last_backup, health.load
-    if found is None or backup is None or health.damage or not can_load(view, volume.owner):
+    if found is None or backup is None or health.damage:
         return 0
     user, policy = found
     if not _expects_dump(volume.id, user, policy, health):  # no load would be recorded, so it would stay due

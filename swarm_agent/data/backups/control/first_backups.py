@@ -1,4 +1,4 @@
-"""Decides when a volume without a backup gets one ahead of its schedule (feature level 10). Pure.
+"""Decides when a volume without a backup gets one ahead of its schedule. Pure.
 
 1. Without a schedule, backups run only on request.
 2. A volume qualifies if it is new. If its backups do not stop the task, it also qualifies when its service
@@ -32,7 +32,7 @@ def is_new(view: View, volume: ManagedVolume, now: int) -> bool:
     claimed = [claim.created_at for claim in view.volume_claims.by("volume", volume.id)]
     started = [task.status.started_at for task in managed.list_tasks(view, volume)]
     is_used = any(0 < at < now - STEADY for at in (*claimed, *started))
-    return backups.has_level_10(view) and volume.last_backup is None and not is_used
+    return volume.last_backup is None and not is_used
 
 
 def lacks_backup(volume: ManagedVolume, policy: BackupPolicy) -> bool:
@@ -41,17 +41,17 @@ def lacks_backup(volume: ManagedVolume, policy: BackupPolicy) -> bool:
     return bool(policy.schedule) and (volume.last_backup is None or has_moved)
 
 
-def is_planned(view: View, volume: ManagedVolume, policy: BackupPolicy) -> bool:
+def is_planned(volume: ManagedVolume, policy: BackupPolicy) -> bool:
     """Whether a first backup will start by itself. After a failure, the rule for retries applies instead."""
-    if not backups.has_level_10(view) or not lacks_backup(volume, policy):
+    if not lacks_backup(volume, policy):
         return False
     return volume.awaits_first_backup or (policy.consistency != "stop" and not backups.get_error(volume))
 
 
-def is_missing(view: View, volume: ManagedVolume, policy: BackupPolicy) -> bool:
+def is_missing(volume: ManagedVolume, policy: BackupPolicy) -> bool:
     """Whether the volume stays without a backup until its scheduled time, although no attempt has failed."""
     is_idle = bool(volume.backup_due) and volume.operation is None and not backups.get_error(volume)
-    return is_idle and lacks_backup(volume, policy) and not is_planned(view, volume, policy)
+    return is_idle and lacks_backup(volume, policy) and not is_planned(volume, policy)
 
 
 def is_ready(view: View, volume: ManagedVolume, now: int) -> bool:

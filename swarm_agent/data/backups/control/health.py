@@ -1,4 +1,4 @@
-"""What is known about a repository's backups: verification and damage (feature level 10). Pure.
+"""What is known about a repository's backups: verification and damage. Pure.
 
 1. Damage is recorded by whichever step meets it, and stops retention.
 2. The next backup repairs the repository, stores the data, and is verified. Only that ends the damage.

@@ -1,4 +1,4 @@
-"""Relates migrations to the volumes that they change (feature level 11). Pure.
+"""Relates migrations to the volumes that they change. Pure.
 
 A migration is a job without a schedule, or a service that another one waits for to complete.
 

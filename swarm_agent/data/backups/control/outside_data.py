@@ -1,12 +1,12 @@
-"""Judges the data that a volume's task stores outside the volume (feature level 10). Pure.
+"""Judges the data that a volume's task stores outside the volume. Pure.
 
 The owner inspects each task once it runs, and again in the step ``check``. Then:
 
 1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
    next task would get a new one. A move or adoption is also refused for a mount point on the node.
    A restore may be urgent, so it ignores the paths that are disposable, ephemeral or excluded from backups.
-   From feature level 13, whose plans warn of the loss, a forced restore also ignores the paths that are
-   named as caches. Any other may be the only copy of a database, and force is also passed for a lost node.
+   A forced restore, whose plan warns of the loss, also ignores the paths that are named as caches. Any
+   other may be the only copy of a database, and force is also passed for a lost node.
 2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
 3. All other places are only reported: the task may keep nothing of value there.
 """
@@ -19,7 +19,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.feasibility import options_of
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec.specs import Mount
@@ -37,9 +37,7 @@ _CACHE = re.compile(r".*[/._-](caches?|te?mp)", re.IGNORECASE)
 
 
 def is_supported(view: View, volume: ManagedVolume) -> bool:
-    owner = view.nodes.get(volume.owner)
-    equipped = owner is not None and owner.feature_level >= features.LEVEL_10
-    return equipped and backups.has_level_10(view) and volume.epoch > 0 and not is_path_volume(volume.id)
+    return view.nodes.get(volume.owner) is not None and volume.epoch > 0 and not is_path_volume(volume.id)
 
 
 def find_uninspected(view: View, volume: ManagedVolume) -> str:
@@ -102,20 +100,19 @@ def _is_wanted(service: Service, path: str) -> bool:
 
 def _find_restore_error(view: View, volume: ManagedVolume, *, force: bool) -> str:
     filled = (one for one in list_endangered(view, volume) if one.has_data)
-    place = next((one for one in filled if not (force and allows_force(view, one))), None)
+    place = next((one for one in filled if not (force and allows_force(one))), None)
     if place is None:
         return ""
-    remedy = "pass --force to discard it, or " if allows_force(view, place) else ""
+    remedy = "pass --force to discard it, or " if allows_force(place) else ""
     return (
         f"the operation was refused and the task was not stopped, because {describe(volume, place)}. If "
         f"that data is of no value, {remedy}list the path in the label {PREFIX}ephemeral-volumes"
     )
 
 
-def allows_force(view: View, place: OutsideData) -> bool:
+def allows_force(place: OutsideData) -> bool:
     """Return whether a forced restore may discard an anonymous volume."""
-    has_level = view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13
-    return has_level and _CACHE.fullmatch(place.path) is not None
+    return _CACHE.fullmatch(place.path) is not None
 
 
 def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:

@@ -8,17 +8,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.stored.volume_records import BackupHealth, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
 
 RECORDED = 20  # deleted backups in an operation's result; the node's log has all
-
-
-def _has_level_10(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
 
 
 def list_protected(health: BackupHealth, policy: BackupPolicy) -> tuple[str, ...]:
@@ -28,7 +23,7 @@ def list_protected(health: BackupHealth, policy: BackupPolicy) -> tuple[str, ...
 
 def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> VolumeStep:
     """Add what retention depends on to a step of a backup."""
-    if operation.kind != "backup" or not _has_level_10(view):
+    if operation.kind != "backup":
         return step
     step = replace(step, unscheduled=not operation.automatic, accepts_size=operation.accepts_size)
     if step.action != "forget" or step.backup is None:
@@ -78,7 +73,7 @@ def may_have_deleted(volume: ManagedVolume, since: int) -> bool:
     return last is not None and last.finished_at >= since and bool(last.deleted or last.error)
 
 
-def record_deleted(view: View, operation: VolumeOperation, report: VolumeReport) -> VolumeOperation:
-    if not report.deleted or not _has_level_10(view):
+def record_deleted(operation: VolumeOperation, report: VolumeReport) -> VolumeOperation:
+    if not report.deleted:
         return operation
     return replace(operation, deleted=report.deleted[-RECORDED:], deleted_count=len(report.deleted))

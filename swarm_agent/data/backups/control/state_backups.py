@@ -59,7 +59,7 @@ def _find_target(view: View, swarm_labels: Mapping[str, str] | None = None) -> d
 def resolve_policy(view: View) -> BackupPolicy | None:
     """Return the settings of the target that has a password for the state, with that password."""
     target = _find_target(view)
-    if not target or not backups.has_level_6(view):
+    if not target:
         return None
     target |= {"secret": target.pop(STATE_SECRET), "consistency": "stop"}
     policy = options({f"{PREFIX}backup.{key}": value for key, value in target.items()}).volume
@@ -99,7 +99,7 @@ def find_due_time(
     return min(times)
 
 
-def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, now: int) -> VolumeStep:
+def build_step(policy: BackupPolicy, status: StateBackup, id_: str, now: int) -> VolumeStep:
     """Return the step without its credentials."""
     step = VolumeStep(
         id=id_,
@@ -109,39 +109,35 @@ def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, 
         history=status.history,
         repository_exists=status.last_backup is not None,
         started_at=now,
-        with_images=backups.has_level_10(view),
         protected_backups=backup_retention.list_protected(status.health, policy),
     )
-    if backups.has_level_10(view) and now < backup_schedule.find_scheduled_time(policy, status.scheduled_at):
+    if now < backup_schedule.find_scheduled_time(policy, status.scheduled_at):
         keep = UNSCHEDULED_KEEP if now >= status.pruned_at + PRUNE_INTERVAL else ()
         history = status.history + UNSCHEDULED
         step = replace(step, unscheduled=True, history=history, backup=replace(policy, keep=keep))
-    elif now >= status.checked_at + backups.CHECK_INTERVAL and not _is_checked_elsewhere(
-        view, policy, status
-    ):
+    elif now >= status.checked_at + backups.CHECK_INTERVAL and not _is_checked_elsewhere(policy, status):
         step = replace(step, check_number=status.checks + 1)
     return backup_health.complete_step(status.health, step)
 
 
-def _is_checked_elsewhere(view: View, policy: BackupPolicy, status: StateBackup) -> bool:
+def _is_checked_elsewhere(policy: BackupPolicy, status: StateBackup) -> bool:
     """A verification includes the check, and delays no backup. Known damage would fail every check."""
     health = status.health
-    return backups.has_level_10(view) and bool(policy.verify or health.damage or health.damaged_backups)
+    return bool(policy.verify or health.damage or health.damaged_backups)
 
 
 def record_attempt(
-    status: StateBackup, step: VolumeStep, report: VolumeReport, index: int = 0, digest: str = ""
+    status: StateBackup, step: VolumeStep, report: VolumeReport, index: int, digest: str
 ) -> StateBackup:
     """A report has a backup and an error if only the check or retention failed. That is not retried.
 
-    ``index`` and ``digest``: of the state when the attempt began; 0 below feature level 10.
+    ``index`` and ``digest``: of the state when the attempt began.
     """
     started_at = step.started_at
     status = replace(status, attempted_at=started_at, attempted_index=index, error=report.error)
-    if index:
-        health = backup_health.record_damage(status.health, step, report, started_at)
-        status = replace(status, health=backup_health.record_retention(health, report))
-    is_incomplete = bool(index) and (report.lacks_key or report.lacks_images)
+    health = backup_health.record_damage(status.health, step, report, started_at)
+    status = replace(status, health=backup_health.record_retention(health, report))
+    is_incomplete = report.lacks_key or report.lacks_images
     failures = status.failures + 1 if is_incomplete or not report.backups else 0
     if not report.backups:
         return replace(status, failures=failures)
@@ -149,7 +145,7 @@ def record_attempt(
     status = replace(status, other_writer=report.other_writer)
     if report.check_number:
         status = replace(status, checks=status.checks + 1, checked_at=started_at)
-    if not index or step.backup is None:
+    if step.backup is None:
         return status
     secret = status.secret if report.lacks_key else step.backup.secret
     status = replace(status, stored_index=index, digest=digest, secret=secret)
@@ -175,7 +171,7 @@ def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Servi
     ``policy`` and ``services``: the volume's settings and writers.
     """
     own = resolve_policy(view)
-    if own is None or view.cluster is None or not backups.has_level_10(view):
+    if own is None or view.cluster is None:
         return
     status = load_status(view, own)
     indexes = [view.cluster.spec_version, *(service.spec_version for service in services)]
@@ -194,8 +190,6 @@ def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Servi
 
 def find_secret_user(view: View, name: str) -> str:
     """Return which backups would be unreadable or fail without a secret; "" if none would."""
-    if not backups.has_level_10(view):
-        return ""
     policy = resolve_policy(view)
     needed = (policy.secret, policy.env_secret, load_status(view, policy).secret) if policy else ()
     if name.lower() in {one.lower() for one in needed}:

@@ -1,4 +1,4 @@
-"""Decides when the repository of the swarm's state is verified and repaired (feature level 10). Pure.
+"""Decides when the repository of the swarm's state is verified and repaired. Pure.
 
 The rules are those of ``health``. The steps run beside the backups, so that they delay none.
 After damage, the order is ``repair``, a backup, ``verify``, and ``forget`` for what the repair has left.
@@ -52,7 +52,6 @@ def build_step(status: StateBackup, policy: BackupPolicy, action: str, id_: str,
         backup=replace(policy, keep=()),
         backup_of=STATE_REPOSITORY,
         started_at=now,
-        with_images=True,
         check_number=status.checks + 1 if checks else 0,
         damaged_backups=status.health.damaged_backups,
         after_damage=bool(status.health.damage) or action == "forget",

@@ -1,4 +1,4 @@
-"""Verifies a volume's backups, and records the damage that steps meet (feature level 10). Pure.
+"""Verifies a volume's backups, and records the damage that steps meet. Pure.
 
 A verification reads only the repository. It is therefore kept apart from the volume's operations: none of
 them waits for it, and it continues on its node through a move. ``health`` has the rules for damage,
@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE
@@ -33,7 +32,6 @@ from swarm_agent.data.operations.steps import compute_deadline
 
 LATEST = "latest"
 CANCELLED = "cancelled"
-OLD_NODE = "the node is below feature level 12: upgrade it"
 REPAIR_DELAY = MINUTE  # the operator may want to restore another backup first
 REPAIR_RETRY = 10 * MINUTE  # after a failure that came before the repair
 REPAIR_INTERVAL = 6 * HOUR  # a repair downloads the whole repository
@@ -72,12 +70,10 @@ def begin(view: View, volume: ManagedVolume, operation: VolumeOperation, now: in
     nodes = [
         node
         for node in view.nodes.all()
-        if managed.is_ready(node)
-        and "restic" in node.description.volume_tools
-        and backups.can_verify(view, node.id)
+        if managed.is_ready(node) and "restic" in node.description.volume_tools
     ]
     if not nodes:
-        raise FailedPrecondition("no ready node has restic and feature level 10: upgrade the volume's node")
+        raise FailedPrecondition("no ready node has restic: start the volume's node")
     nodes = [node for node in nodes if not operation.load or dump_loads.may_run(view, volume, node)]
     if not nodes:
         raise FailedPrecondition(
@@ -122,7 +118,7 @@ def record_damage(
     """Record the damage that any step has met, if it was reading this volume's repository."""
     policy, known = managed.find_backup(view, volume.id), volume.repository
     locations = {policy and policy.repository, known and known.location} - {None}
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10 or step.backup is None:
+    if step.backup is None:
         return volume
     if not report.damage or (locations and step.backup.repository not in locations):
         return volume
@@ -165,7 +161,7 @@ def _finish(
     if policy and is_own and operation.backup_id == LATEST:
         health = backup_health.record_attempt(get_health(volume, policy), "" if is_decided else error, now)
         volume = _set_health(volume, policy, health)
-    reason = f"the verification did not finish: {error}" if error else OLD_NODE
+    reason = f"the verification did not finish: {error}" if error else "the node has reported no load"
     load = operation.load and dump_loads.conclude(operation.load, load, reason, now)
     load = load and replace(load, backup_id=backup_id)
     is_newest = operation.backup_id == LATEST or (volume.last_backup and volume.last_backup.id == backup_id)
@@ -232,7 +228,7 @@ def start_if_due(tx: Transaction, volume: ManagedVolume, id_: str, is_due: Calla
     health = get_health(volume, policy)
     at = backup_health.find_due_time(health, policy, volume.last_backup, volume.created_at)
     at = min(at, dump_loads.find_due_time(view, volume, health, tx.now) or at)
-    if not at or not backups.can_verify(view, owner.id) or not is_due(at):
+    if not at or not is_due(at):
         return
     if any(v.verification and v.verification.target == owner.id for v in view.volumes.all()):
         is_due(tx.now + MINUTE)  # one at a time, for the node's network and memory
@@ -244,13 +240,13 @@ def start_if_due(tx: Transaction, volume: ManagedVolume, id_: str, is_due: Calla
     tx.put(begin(view, volume, operation, tx.now))
 
 
-def needs_repair(view: View, volume: ManagedVolume, policy: BackupPolicy) -> bool:
-    return bool(get_health(volume, policy).damage) and backups.can_verify(view, volume.owner)
+def needs_repair(volume: ManagedVolume, policy: BackupPolicy) -> bool:
+    return bool(get_health(volume, policy).damage)
 
 
-def find_repair_time(view: View, volume: ManagedVolume, policy: BackupPolicy) -> int:
+def find_repair_time(volume: ManagedVolume, policy: BackupPolicy) -> int:
     """Return when to start a backup because of damage; 0: only the schedule or a request does."""
-    if policy.consistency == "stop" or volume.verification or not needs_repair(view, volume, policy):
+    if policy.consistency == "stop" or volume.verification or not needs_repair(volume, policy):
         return 0
     health, last = get_health(volume, policy), volume.results.get("backup")
     at = max(

@@ -95,7 +95,7 @@ class StateBackupScheduler:
             return None
         if self._store.nodes.get(self._own) is None:
             return RESTORING_S  # a restore adds this node last, after it has ended the backups' history
-        if self._unwatch is None and backups.has_level_10(self._store):
+        if self._unwatch is None:
             await self._watch_changes(state_backups.load_status(self._store, policy))
             return 0
         now = self._now()
@@ -103,7 +103,7 @@ class StateBackupScheduler:
         if due <= now or self._has_new_writer:
             await self._back_up(policy, now)
             return 0
-        if self._reading is None and backups.has_level_10(self._store):
+        if self._reading is None:
             action, at = state_health.find_next_action(state_backups.load_status(self._store, policy), policy)
             if 0 < at <= now:  # here, because no backup is pruning the repository now
                 self._reading = asyncio.create_task(self._read(policy, action), name="state verification")
@@ -111,8 +111,7 @@ class StateBackupScheduler:
                 self._read_location = policy.repository
             elif at:
                 due = min(due, at)
-        if backups.has_level_11(self._store):
-            due = min(due, await self._look_for_other_writer(policy, now))
+        due = min(due, await self._look_for_other_writer(policy, now))
         return min((due - now) / SECOND, LONGEST_SLEEP_S)
 
     async def _look_for_other_writer(self, policy: BackupPolicy, now: int) -> int:
@@ -170,13 +169,11 @@ class StateBackupScheduler:
     async def _back_up(self, policy: BackupPolicy, now: int) -> None:
         status = state_backups.load_status(self._store, policy)
         history = status.history or self._new_id()[:8]
-        step = state_backups.build_step(
-            self._store, policy, replace(status, history=history), self._new_id(), now
-        )
+        step = state_backups.build_step(policy, replace(status, history=history), self._new_id(), now)
         if self._reading is not None:  # it takes no lock
             step = replace(step, backup=replace(policy, keep=()))
         self._changed_at, self._has_new_writer = 0, False
-        index, digest = (self._store.index, await self._compute_digest()) if self._unwatch else (0, "")
+        index, digest = self._store.index, await self._compute_digest()
         report = await self._run_step(step, status, policy.timeout / SECOND + MARGIN_S)
         if report.error:
             log.warning("the backup of the swarm's state failed: %s", report.error)

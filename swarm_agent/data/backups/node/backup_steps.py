@@ -362,8 +362,7 @@ class _Runner:
         raise VolumeError((too_small if size else _NO_OUTPUT) + output)
 
     async def _accepts_tiny_dump(self) -> bool:
-        """Below feature level 11, where a step has no owner, the user could not accept it."""
-        if self._step.accepts_size or not self._step.owner:
+        if self._step.accepts_size:
             return True
         earlier = {one.id: one.tags for one in await self.repository.list_snapshots()}
         return is_tiny_accepted(self._step.cluster_id, earlier)

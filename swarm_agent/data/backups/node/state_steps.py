@@ -57,7 +57,7 @@ async def back_up(
     except VolumeError as error:
         return _add_error(report, error)
     try:
-        if step.with_images and step.backup and step.backup.keep:
+        if step.backup and step.backup.keep:
             await image_snapshots.delete_unused(repository, step.get_owner(), step.started_at)
     except VolumeError as error:
         return _add_error(report, error, "the backup was stored, but old images were not deleted: ")
@@ -76,17 +76,13 @@ async def _store(
         api = EngineClient(socket_path)
         stack.push_async_callback(api.close)
         buffer = stack.enter_context(state_archive.open_buffer())
-        report, tags = VolumeReport(id=step.id), retention.build_tags(step)
-        if step.with_images:
-            staging = await stack.enter_async_context(image_backup.open_staging(image_store, api))
-            # Before and after, so that neither a removal nor an upload in between is missed.
-            await staging.add_current()
-            await state_archive.write(api, buffer)
-            await staging.add_current()
-            content, report = await _store_images(step, repository, staging)
-            tags |= {image_snapshots.CONTENT: content} if content else {}
-        else:
-            await state_archive.write(api, buffer)
+        staging = await stack.enter_async_context(image_backup.open_staging(image_store, api))
+        # Before and after, so that neither a removal nor an upload in between is missed.
+        await staging.add_current()
+        await state_archive.write(api, buffer)
+        await staging.add_current()
+        content, report = await _store_images(step, repository, staging)
+        tags = retention.build_tags(step) | ({image_snapshots.CONTENT: content} if content else {})
         size = os.fstat(buffer.fileno()).st_size
         saved = await repository.back_up(buffer.fileno(), tags | {"size": str(size)}, lambda *_: None)
     backup = VolumeBackup(id=saved[:8], at=step.started_at, size=size)

@@ -62,7 +62,7 @@ def is_tiny_accepted(swarm: str, earlier: Mapping[str, Tags]) -> bool:
 
 
 def is_empty_dump(tags: Tags) -> bool:
-    """Apply rule 5 to a stored backup. Below feature level 11, such dumps are stored."""
+    """Apply rule 5 to a stored backup. Earlier releases have stored such dumps."""
     return _is_tiny(tags) and 0 < _read_size(tags) <= EMPTY and not _is_accepted(tags)
 
 

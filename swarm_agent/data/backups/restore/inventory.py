@@ -111,7 +111,7 @@ def _judge_volume(view: View, name: str) -> DataState | None:
 def is_path_missing(view: View, record: HostPath) -> bool:
     """Return whether a path that a node has had is now on none, and every node has checked."""
     up = {node.id for node in view.nodes.all() if managed.is_ready(node)}
-    return bool(record.seen) and not record.present and not record.unchecked and up <= record.absent.keys()
+    return bool(record.seen) and not record.present and up <= record.absent.keys()
 
 
 def _list_paths(view: View) -> Iterator[DataItem]:

@@ -1,4 +1,4 @@
-"""Keeps a task from starting on a new, empty volume whose repository has backups (feature level 10). Pure.
+"""Keeps a task from starting on a new, empty volume whose repository has backups. Pure.
 
 A new volume with backup labels gets its record before its first task. Its ``lookup`` has these states:
 
@@ -7,7 +7,7 @@ A new volume with backup labels gets its record before its first task. Its ``loo
 ``found``
     It has backups, or rejects the password. The task waits for a restore or for ``swarmctl volume use``.
 ``unmounted``
-    Its directory is not mounted (feature level 12). The task waits, and the lookup is repeated.
+    Its directory is not mounted. The task waits, and the lookup is repeated.
 ``unreadable``
     It could not be read. The task waits, and the lookup is repeated.
 ``none``
@@ -17,7 +17,7 @@ A new volume with backup labels gets its record before its first task. Its ``loo
 ``late``
     That lookup found backups. Backups fail until a restore or ``swarmctl volume accept``.
 
-From feature level 13, the lookup of a project's folder covers each name that its volume can have.
+The lookup of a project's folder covers each name that its volume can have.
 
 Until a plain volume exists, its record's owner only runs the lookup, and the task is scheduled as usual.
 """
@@ -31,8 +31,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node, stores_causes
-from swarm_agent.core.objects import features
+from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node
 from swarm_agent.core.objects.backup_credentials import locate_repository
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import VOLUME_HELD
@@ -49,21 +48,13 @@ MAY_HAVE_BACKUPS = ("found", "unmounted", "unreadable")
 """The states in which a new volume waits for a restore, or for the decision to start empty."""
 
 
-def is_supported(node: Node | None) -> bool:
-    return (
-        node is not None
-        and node.feature_level >= features.LEVEL_10
-        and "restic" in node.description.volume_tools
-    )
+def has_restic(node: Node | None) -> bool:
+    return node is not None and "restic" in node.description.volume_tools
 
 
-def list_searched(view: View, volume: ManagedVolume) -> tuple[str, ...]:
+def list_searched(volume: ManagedVolume) -> tuple[str, ...]:
     """Return the other names whose repositories a lookup reads. A folder in use never becomes a file."""
-    names = (
-        list_other_names(volume.id)
-        if view.cluster and view.cluster.feature_level >= features.LEVEL_13
-        else ()
-    )
+    names = list_other_names(volume.id)
     return tuple(name for name in names if is_waiting(volume) or not name.endswith(FILE_SUFFIX))
 
 
@@ -110,13 +101,11 @@ def has_placed_writer(view: View, name: str) -> bool:
 
 def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     """Whether a volume without a record has backup labels, and may be empty because no task has used it."""
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
-        return False
     if managed.is_only_read(view, name):  # a new checkout is not an empty volume
         return False
     writers = data_map.list_writers(view, name)
     has_one = len(writers) == 1 and slot_volumes.is_tracked(writers[0].service)
-    if not (has_one or sharing.allows_several(view, writers)) or not managed.find_backup(view, name):
+    if not (has_one or sharing.allows_several(writers)) or not managed.find_backup(view, name):
         return False
     if any(is_shared(node, name) for node in usage.rows.values()) or has_placed_writer(view, name):
         return False
@@ -124,7 +113,7 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     claimed = data_map.list_claimed(view, name)
     if not holders:  # an empty subvolume would overrule the claim
         return not (claimed and data_map.wants_standbys(view, name))
-    return not claimed and len(holders) == 1 and is_supported(holders[0]) and not lost_node(holders[0])
+    return not claimed and len(holders) == 1 and has_restic(holders[0]) and not lost_node(holders[0])
 
 
 class VolumeObstacle(NamedTuple):
@@ -134,11 +123,9 @@ class VolumeObstacle(NamedTuple):
     cause_code: str = ""
 
 
-def describe_hold(view: View, name: str, kind: str) -> VolumeObstacle:
+def describe_hold(name: str, kind: str) -> VolumeObstacle:
     """Return the obstacle of a volume that an operation of this kind holds."""
-    return VolumeObstacle(
-        f'volume "{name}" {VOLUME_HELD} ({kind})', Cause.VOLUME_HELD if stores_causes(view) else ""
-    )
+    return VolumeObstacle(f'volume "{name}" {VOLUME_HELD} ({kind})', Cause.VOLUME_HELD)
 
 
 def find_obstacle(
@@ -154,7 +141,7 @@ def find_obstacle(
                 return VolumeObstacle(_describe_due(name))
         elif is_waiting(volume):
             if volume.operation is not None and data_map.is_busy(volume):
-                return describe_hold(view, name, volume.operation.kind)
+                return describe_hold(name, volume.operation.kind)
             return VolumeObstacle(describe(volume) or _describe_due(name))
     return None
 
@@ -214,10 +201,9 @@ def list_problems(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
         yield codes.get(get_state(volume), "VOLUME_HAS_BACKUPS"), text
 
 
-def list_first_steps(view: View, members: list[ManagedVolume]) -> tuple[str, ...]:
+def list_first_steps(members: list[ManagedVolume]) -> tuple[str, ...]:
     """What a backup of these volumes has to begin with."""
-    unsure = any(member.lookup for member in members)
-    return ("lookup",) if unsure and all(is_supported(view.nodes.get(m.owner)) for m in members) else ()
+    return ("lookup",) if any(member.lookup for member in members) else ()
 
 
 def apply_report(
@@ -227,11 +213,12 @@ def apply_report(
     step, backup = operation.steps[0], operation.backup
     if volume.lookup is None or backup is None or step not in ("lookup", "backup"):
         return volume, ""
-    if step == "backup":  # on a node of an earlier release
+    if step == "backup":
         return replace(volume, lookup=None), ""
-    if report.unmounted:  # below feature level 12, no retry is planned
+    if report.unmounted:
         error = f"backup directory {backup.repository} is not mounted, or has lost its repositories"
-        return set_state(volume, "unmounted" if volume.lookup.retry_at else "failed", error), ""
+        is_retried = is_waiting(volume) or volume.lookup.retry_at
+        return set_state(volume, "unmounted" if is_retried else "failed", error), ""
     if not report.backups and not report.inaccessible:
         return set_state(volume, "none"), ""
     error = f"it rejects the password in secret {backup.secret}" if report.inaccessible else ""
@@ -245,9 +232,4 @@ def note_failure(view: View, volume: ManagedVolume, error: str) -> ManagedVolume
     """The record after the operation ``lookup`` has failed. One whose node was lost is repeated."""
     if get_state(volume) not in ("due", "unreadable") or lost_node(view.nodes.get(volume.owner)):
         return volume
-    return set_unreadable(volume, error)
-
-
-def set_unreadable(volume: ManagedVolume, error: str) -> ManagedVolume:
-    """Below feature level 12, no retry is planned, so the task would wait forever."""
-    return set_state(volume, "unreadable" if volume.lookup and volume.lookup.retry_at else "failed", error)
+    return set_state(volume, "unreadable", error)

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -40,7 +39,7 @@ def _choose_node(tx: Transaction, name: str) -> str:
 
     def penalize(node: Node) -> tuple[int, ...]:
         misfit = 0 if node.id in fitting else 1 + (node.role != "manager")
-        return not lookups.is_supported(node), node.id not in near, misfit
+        return not lookups.has_restic(node), node.id not in near, misfit
 
     nodes = [node for node in tx.usage.rows.values() if not lost_node(node)]
     return node_ranking.rank_nodes(view, tx.usage, nodes, names, penalty=penalize)[0].id if nodes else ""
@@ -91,18 +90,17 @@ def _look_up_if_due(
     if lookup.state in ("unmounted", "unreadable") and tx.now < lookup.retry_at:
         tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), lookup.retry_at)
     elif lookup.state != "found":
-        if tx.view.cluster is not None and tx.view.cluster.feature_level >= features.LEVEL_12:
-            volume = replace(volume, lookup=replace(lookup, retry_at=tx.now + RETRY))
+        volume = replace(volume, lookup=replace(lookup, retry_at=tx.now + RETRY))
         tx.put(_begin(tx, volume, backup))
 
 
 def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> ManagedVolume:
-    if not lookups.is_supported(tx.view.nodes.get(volume.owner)):
-        return lookups.set_unreadable(volume, f"no node with this agent version has restic: {ENABLE}")
+    if not lookups.has_restic(tx.view.nodes.get(volume.owner)):
+        return lookups.set_state(volume, "unreadable", f"no node has restic: {ENABLE}")
     try:
         check_secrets(tx.view, backup)
     except UserError as error:
-        return lookups.set_unreadable(volume, str(error))
+        return lookups.set_state(volume, "unreadable", str(error))
     operation = VolumeOperation(
         id=tx.new_id(), kind="lookup", target=volume.owner, backup=backup, automatic=True
     )

@@ -29,7 +29,7 @@ import msgspec
 
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import backup_choice, features
+from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
@@ -242,7 +242,7 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
             yield _note_healthy(name, present[name])
         volume = view.volumes.get(name)
         endangered = outside_data.list_endangered(view, volume) if volume and force else []
-        for place in (one for one in endangered if outside_data.allows_force(view, one)):
+        for place in (one for one in endangered if outside_data.allows_force(one)):
             text = (
                 f"{name}: the restore discards what is in {place.path}, and keeps no copy of it. That path "
                 f"is the anonymous volume {place.source} on {present[name].host}"
@@ -278,7 +278,7 @@ def find_split(view: View, begun: Sequence[ManagedVolume]) -> RestoreRemark | No
         remedy = (
             f"to keep the group together, restore without --node, and run swarmctl volume move {name} {node}"
         )
-    elif partners == others and view.cluster and view.cluster.feature_level >= features.LEVEL_14:
+    elif partners == others:
         command = f"swarmctl volume restore {name} --group --copy {copy.id} --node {node}"
         remedy = f"to restore the whole group, run {command}"
     elif partners:

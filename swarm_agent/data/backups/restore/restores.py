@@ -44,7 +44,7 @@ def align_steps(view: View, volumes: Sequence[ManagedVolume]) -> list[ManagedVol
 def _add_check(view: View, volumes: Sequence[ManagedVolume]) -> Sequence[ManagedVolume]:
     """Begin with an inspection of the tasks that may lose an anonymous volume. The other volumes wait."""
     inspected = {volume.id for volume in volumes if outside_data.list_endangered(view, volume)}
-    if not inspected or not managed.has_level_12(view):
+    if not inspected:
         return volumes
     changed = []
     for volume, one in ((volume, volume.operation) for volume in volumes if volume.operation):

@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.access.identities import redaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeStep
@@ -32,11 +31,10 @@ def short_delays(monkeypatch):
     monkeypatch.setattr(dump_loads, "RETRY", 5 * SECOND)
 
 
-async def deploy(world, labels, *, is_old=False, **settings):
+async def deploy(world, labels, **settings):
     """Return the list that receives the steps, after a first backup."""
     cluster = world.cluster
     await cluster.start(1, 0)
-    cluster.feature_level = features.LEVEL_11 if is_old else cluster.feature_level
     await cluster.join(cluster.add_host("w1"), "Worker")
     await cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
     await declare(world, keep="last=1", **settings)
@@ -195,15 +193,6 @@ async def keep_the_limits_of_a_restricted_stack(world):
     assert (step.limits.memory_bytes, step.backup.timeout) == (1 << 29, dump_loads.RESTRICTED_TIMEOUT)
 
 
-async def skip_on_an_old_node(world):
-    steps = await deploy(world, DATABASE, is_old=True)
-    await world.until("the scheduled verification", lambda: get_health(world).load)
-    load = get_health(world).load
-    assert (load.state, load.detail) == ("skipped", "the node is below feature level 12: upgrade it")
-    assert get_health(world).verified
-    assert not count_loads(steps)
-
-
 @pytest.mark.parametrize(
     "scenario",
     [
@@ -215,10 +204,9 @@ async def skip_on_an_old_node(world):
         rest_once_backups_have_no_dump,
         load_only_where_the_service_may_run,
         keep_the_limits_of_a_restricted_stack,
-        skip_on_an_old_node,
     ],
 )
 def test_load(scenario, monkeypatch):
-    if scenario in (leave_files_alone_after_a_new_image, skip_on_an_old_node):
+    if scenario is leave_files_alone_after_a_new_image:
         monkeypatch.setattr(backup_health, "FIRST_DELAY", 15 * SECOND)
     simulate(scenario)

@@ -167,14 +167,7 @@ def test_retention(scenario):
     simulate(scenario)
 
 
-async def report_a_fallback(world, level, expected):
-    prepare = world.cluster.prepare_host
-
-    def limit_level(host):
-        prepare(host)
-        host.feature_level = level
-
-    world.cluster.prepare_host = limit_level
+async def report_a_fallback(world):
     await world.deploy(LABELS)
     for storage in world.storages.values():
 
@@ -188,12 +181,10 @@ async def report_a_fallback(world, level, expected):
     assert await world.run("backup") == await world.run("restore") == ""
     shown = await world.cluster.api("GET", "/swarm-agent/volumes/data")
     (restored,) = (one["Restored"] for one in shown["Results"] if one["Kind"] == "restore")
-    assert shown["LastBackup"].get("Fallback") == restored.get("Fallback") == expected
-    if expected:
-        plan = await world.cluster.api("POST", "/swarm-agent/volumes/data/restore-plan", {})
-        assert "may be inconsistent" in str(plan["Warnings"])
+    assert shown["LastBackup"].get("Fallback") == restored.get("Fallback") == "files"
+    plan = await world.cluster.api("POST", "/swarm-agent/volumes/data/restore-plan", {})
+    assert "may be inconsistent" in str(plan["Warnings"])
 
 
-@pytest.mark.parametrize(("level", "expected"), [(12, None), (13, "files")])
-def test_fallback_is_recorded_from_level_13(level, expected):
-    simulate(report_a_fallback, level, expected)
+def test_fallback_is_recorded():
+    simulate(report_a_fallback)

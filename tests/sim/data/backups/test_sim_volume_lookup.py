@@ -210,7 +210,7 @@ def test_lookup_that_an_earlier_release_gave_up_is_repeated_before_the_first_bac
     fault, decision, monkeypatch
 ):
     monkeypatch.setattr(
-        lookups, "set_unreadable", lambda volume, error: lookups.set_state(volume, "failed", error)
+        lookups, "note_failure", lambda _, volume, error: lookups.set_state(volume, "failed", error)
     )
 
     async def scenario(world):

@@ -237,15 +237,6 @@ def test_single_writer_is_exclusive_unless_its_labels_need_no_stop(world, labels
 
 
 @pytest.mark.parametrize(
-    ("level", "demands"), [(10, [False, True, True]), (11, [False, False, True]), (12, [False, False, False])]
-)
-def test_later_levels_allow_several_writers(level, demands):
-    world = DataWorld(level)
-    specs = [world.declare(f"db{n}", "a", labels).spec for n, labels in enumerate(({}, STOP_BACKUP, MOVES))]
-    assert [sharing.demands_one_writer(world.store, spec) for spec in specs] == demands
-
-
-@pytest.mark.parametrize(
     ("settings", "warning"),
     [
         ({"command": "dump | gzip", "restore-command": "load"}, "of volume a runs without a shell"),
@@ -321,9 +312,7 @@ def test_backup_records_its_repository_and_the_secret_that_opens_it(
         "a", "n1", repository=repository(location, damage="pack", failures=1), backup_secret="old"
     )
     running = operate(kind, "n1", kind, "end", backup=POLICY, forced=forced, started_at=LAST.at)
-    volume = backups.apply_report(
-        world.store, volume, *running, VolumeReport(id="", backups=(LAST,), other_writer=LAST)
-    )
+    volume = backups.apply_report(volume, *running, VolumeReport(id="", backups=(LAST,), other_writer=LAST))
     assert (volume.backup_secret, volume.repository.health, volume.awaits_first_backup) == (
         secret,
         BackupHealth(**health),
@@ -425,22 +414,21 @@ def test_stack_gives_its_backup_settings_to_the_writers(world, mounts, more, add
     assert len(stack_labels.list_unused(stack)) == ("/srv/x" not in mounts)
 
 
-def test_method_that_the_node_lacks_is_a_problem_until_a_backup_has_succeeded(world):
-    mount = {"Type": "volume", "Source": "a", "Target": "/var/lib/rabbitmq"}
-    service = world.declare(
-        "mq",
-        labels=TARGET | label("volume.backup.exclude=tmp"),
-        image="rabbitmq",
-        container={"Mounts": [mount]},
-    )
+def test_method_names_the_exclusions(world):
+    service = world.declare("db", "a", TARGET | label("volume.backup.exclude=tmp"))
+    (store,) = coverage.list_stores(world.store, service)
+    assert store.method.endswith(", without tmp")
 
-    def describe(error, late, images=None):
+
+def test_unsafe_method_is_a_problem_until_a_backup_has_succeeded(world):
+    mount = {"Type": "volume", "Source": "a", "Target": "/usr/share/elasticsearch/data"}
+    service = world.declare("search", labels=TARGET, image="elasticsearch", container={"Mounts": [mount]})
+
+    def describe(error, late):
         world.record("a", "n1", results=result("backup", error, started_at=NOW + late))
-        (store,) = coverage.list_stores(world.store, service, images)
+        (store,) = coverage.list_stores(world.store, service)
         return store.method or store.problem
 
-    assert describe("", 0).endswith(", without tmp")
-    world.edit(world.node("n1"), feature_level=11)
     assert (
         "it cannot be backed up safely while it runs"
         in describe("", 0)

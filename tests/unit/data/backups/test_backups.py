@@ -1,7 +1,5 @@
 """When backups are retried and repositories are checked."""
 
-from types import SimpleNamespace
-
 import pytest
 from msgspec.structs import replace
 
@@ -13,10 +11,10 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeBackup,
     VolumeOperation,
 )
-from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.core.objects.volume_steps import VolumeStep
+from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.control import schedule as backup_schedule
-from tests.lib.levels import NEWEST
 
 DUE = 1000 * HOUR
 POLICY = BackupPolicy(repository="/backups", secret="password", keep=(("last", 1),))
@@ -54,25 +52,9 @@ def test_failed_retention_does_not_repeat_the_backup():
     assert list_retries("dump", replace(VOLUME, last_backup=VolumeBackup(id="1", at=DUE))) == []
 
 
-def build_view(level=NEWEST, node_level=NEWEST):
-    nodes = {"node": SimpleNamespace(feature_level=node_level)}
-    return SimpleNamespace(cluster=SimpleNamespace(feature_level=level), nodes=nodes)
-
-
-def build_step(volume, view=None, **operation):
+def build_step(volume):
     step = VolumeStep(id="1", action="forget", backup=POLICY)
-    return backups.complete_step(view or build_view(), volume, replace(OPERATION, **operation), step)
-
-
-def test_check_is_weekly_and_repeated_until_it_passes():
-    view = build_view(6, 6)  # before nodes verified backups in an operation of its own
-    volume = replace(VOLUME, repository=BackupRepository(location="/backups"))
-    operation = replace(OPERATION, steps=("forget",))
-    assert backups.apply_report(view, volume, operation, VolumeReport(id="1")) == volume
-    assert build_step(volume, view).check_number == 1
-    volume = backups.apply_report(view, volume, operation, VolumeReport(id="1", check_number=1))
-    steps = [build_step(volume, view, started_at=DUE + days * 24 * HOUR) for days in (6, 7)]
-    assert [step.check_number for step in steps] == [0, 2]
+    return backups.complete_step(Store(), volume, OPERATION, step)
 
 
 def test_only_an_unused_location_may_be_created():
@@ -81,20 +63,10 @@ def test_only_an_unused_location_may_be_created():
     assert not build_step(replace(stored, repository=BackupRepository(location="/other"))).repository_exists
 
 
-def test_node_that_ignores_histories_deletes_no_backups():
+def test_backup_without_a_history_deletes_no_backups():
     assert build_step(VOLUME).backup.keep
-    assert not build_step(VOLUME, build_view(node_level=5)).backup.keep
+    assert not build_step(replace(VOLUME, history="")).backup.keep
 
 
-def test_only_level_12_freezes_for_a_backup():
-    levels = ((12, 12), (12, 11), (11, 12))
-    assert [build_step(VOLUME, build_view(*pair)).may_freeze for pair in levels] == [True, False, False]
-
-
-def test_level_5_stores_no_new_fields():
-    view, volume = build_view(5), replace(VOLUME, history="")
-    report = VolumeReport(id="1", backups=(VolumeBackup(id="1"),))
-    assert backups.assign_history(view, volume, "1") == volume
-    assert (
-        backups.apply_report(view, volume, replace(OPERATION, steps=("backup",)), report).repository is None
-    )
+def test_previous_release_may_make_a_point_in_time_copy():
+    assert build_step(VOLUME).may_freeze

@@ -65,7 +65,7 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def store():
-    swarm = Swarm(level=13)
+    swarm = Swarm()
     for service, volume, node in (("db", "data", "n1"), ("web", "files", "n2")):
         placement = {"Constraints": [f"node.id=={node}"]}
         swarm.deploy(service, mounts=[mount(volume)], labels={STACK_LABEL: "shop"}, Placement=placement)
@@ -262,19 +262,17 @@ def test_healthy_data_is_a_warning_if_a_loss_may_be_the_reason(shop):
 
 
 @pytest.mark.parametrize(
-    ("level", "force", "paths", "refused"),
+    ("force", "paths", "refused"),
     [
-        (13, True, "/4/cache /4/page_cache /4/tmp", ""),
-        (13, False, "/4/cache", "/4/cache"),
-        (12, True, "/4/cache", "/4/cache"),
-        (13, True, "/4/cache /4/data", "/4/data"),
-        (13, True, "/4/cache/db", "/4/cache/db"),
-        (13, True, "/4/geocache", "/4/geocache"),
+        (True, "/4/cache /4/page_cache /4/tmp", ""),
+        (False, "/4/cache", "/4/cache"),
+        (True, "/4/cache /4/data", "/4/data"),
+        (True, "/4/cache/db", "/4/cache/db"),
+        (True, "/4/geocache", "/4/geocache"),
     ],
 )
-def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, level, force, paths, refused):
+def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, force, paths, refused):
     monkeypatch.setattr(plans.managed, "find_container", lambda *_: "container")
-    shop.view.put(replace(shop.view.cluster, feature_level=level))
     operation = VolumeOperation(id="r", kind="restore", target="n1", steps=("fetch",), forced=force)
     places = tuple(OutsideData(path=path, kind="anonymous", source="f" * 64) for path in paths.split())
     shop.record(outside=places, operations=(operation,))
@@ -338,17 +336,15 @@ def test_folder_takes_the_backups_of_its_other_name_until_it_has_its_own(shop, o
 
 
 @pytest.mark.parametrize(
-    ("name", "state", "level", "suffixes"),
+    ("name", "state", "suffixes"),
     [
-        (FOLDER, "due", 13, [".Files", ".File"]),
-        (FOLDER, "failed", 13, [".Files"]),
-        (FOLDER, "due", 12, []),
-        (f"{FOLDER}.Files", "due", 13, [""]),
-        (f"{FOLDER}.File", "due", 13, []),
-        ("shop_uploads", "due", 13, []),
+        (FOLDER, "due", [".Files", ".File"]),
+        (FOLDER, "failed", [".Files"]),
+        (f"{FOLDER}.Files", "due", [""]),
+        (f"{FOLDER}.File", "due", []),
+        ("shop_uploads", "due", []),
     ],
 )
-def test_lookup_reads_each_name_of_a_folder(shop, name, state, level, suffixes):
-    shop.view.put(replace(shop.view.cluster, feature_level=level))
+def test_lookup_reads_each_name_of_a_folder(name, state, suffixes):
     volume = ManagedVolume(id=name, owner="n1", lookup=BackupLookup(location="/r", state=state))
-    assert list(lookups.list_searched(shop.view, volume)) == [FOLDER + suffix for suffix in suffixes]
+    assert list(lookups.list_searched(volume)) == [FOLDER + suffix for suffix in suffixes]

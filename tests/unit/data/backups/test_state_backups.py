@@ -22,7 +22,6 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import Change
 from swarm_agent.data.backups.control import backups, state_backups, state_changes
 from swarm_agent.data.backups.control.schedule import FailedBackup
-from tests.lib.levels import NEWEST
 
 START = 1000 * 24 * HOUR
 POLICY = BackupPolicy(repository="/backups", secret="state", schedule="@daily", keep=(("last", 7),))
@@ -76,15 +75,15 @@ def test_only_changes_that_a_restore_would_miss_count(row, fields, counts):
     assert state_changes.needs_backup(Change(row, None))
 
 
-def build_view(status, level=NEWEST):
-    cluster = replace(CLUSTER, state_backup=status, feature_level=level)
+def build_view(status):
+    cluster = replace(CLUSTER, state_backup=status)
     return SimpleNamespace(cluster=cluster, secrets=SimpleNamespace(by=lambda *_: iter(())))
 
 
-def attempt(status, at, level=NEWEST, **report):
-    step = state_backups.build_step(build_view(status, level), POLICY, status, "1", at)
+def attempt(status, at, **report):
+    step = state_backups.build_step(POLICY, status, "1", at)
     report = VolumeReport(id="1", **{"backups": (VolumeBackup(id="1"),), **report})
-    return step, state_backups.record_attempt(status, step, report, 1 if level >= 10 else 0)
+    return step, state_backups.record_attempt(status, step, report, 1, "")
 
 
 def test_state_is_retried_like_a_volume():
@@ -112,14 +111,6 @@ def test_retry_of_a_scheduled_backup_is_scheduled():
     _, status = attempt(StateBackup(location="/backups"), START)
     _, status = attempt(status, START + 24 * HOUR, backups=(), error="refused")
     assert not attempt(status, START + 25 * HOUR)[0].unscheduled
-
-
-def test_no_new_field_is_written_below_level_10():
-    _, status = attempt(StateBackup(location="/backups"), START, level=9)
-    step, status = attempt(status, START + HOUR, level=9)
-    last = VolumeBackup(id="1", at=START + HOUR)
-    assert status == StateBackup(location="/backups", attempted_at=last.at, last_backup=last)
-    assert (step.unscheduled, step.with_images, step.backup.keep) == (False, False, POLICY.keep)
 
 
 def test_removal_of_keys_ignores_a_password_from_after_the_request():

@@ -23,7 +23,7 @@ def policy(world):
 
 def run(status, action, now, **sent):
     step = state_health.build_step(status, POLICY, action, "id", now)
-    assert (step.backup.keep, step.with_images) == ((), True)
+    assert step.backup.keep == ()
     return state_health.record_result(
         status, step, VolumeReport(id="", check_number=step.check_number, **sent), now
     )
@@ -64,11 +64,11 @@ def test_verification_includes_the_weekly_check():
     ("verify", "fields", "checks"),
     [(0, {}, 4), (HOUR, {}, 3), (0, {"checked_at": NOW}, 3), (0, {"health": BackupHealth(damage="pack")}, 3)],
 )
-def test_backup_includes_the_check_only_without_verifications(world, policy, verify, fields, checks):
+def test_backup_includes_the_check_only_without_verifications(policy, verify, fields, checks):
     status = replace(STATUS, checks=3, **fields)
-    step = state_backups.build_step(world.store, replace(policy, verify=verify), status, "id", NOW)
+    step = state_backups.build_step(replace(policy, verify=verify), status, "id", NOW)
     status = state_backups.record_attempt(
-        status, step, VolumeReport(id="", backups=(LAST,), check_number=step.check_number), 7
+        status, step, VolumeReport(id="", backups=(LAST,), check_number=step.check_number), 7, ""
     )
     assert (status.checks, status.secret, status.stored_index, step.repository_exists) == (
         checks,

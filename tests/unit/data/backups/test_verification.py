@@ -22,7 +22,6 @@ from tests.lib.data_world import (
     repository,
     result,
 )
-from tests.lib.levels import NEWEST
 
 WEEK = 7 * 24 * HOUR
 LAST, OLDER = VolumeBackup(id="last", at=NOW), VolumeBackup(id="older", at=5)
@@ -52,7 +51,7 @@ def test_verification_runs_on_the_owner_or_else_a_manager(world):
     world.lose("n2")
     assert verify(world).verification.target == "n4"
     assert verify(world, load=FAILED).verification.target == "n3"
-    world.edit(world.node("n3"), feature_level=9)
+    world.describe("n3", volume_tools=())
     with refused("without --load"):
         verify(world, load=FAILED)
 
@@ -185,7 +184,6 @@ def test_verification_is_weekly_and_retried_sooner(world, health, due):
         lambda world: world.edit(world.volume(), repository=repository("s3:old")),
         lambda world: world.record("b", "n1", verification=operate("verify", "n1")[0]),
         lambda world: world.describe("n1", volume_tools=()),
-        lambda world: world.edit(world.node("n1"), feature_level=9),
         lambda world: world.lose("n1"),
     ],
 )
@@ -231,13 +229,12 @@ def test_older_backups_are_checked_weekly(world, age, backup, number):
         (BACKUP, "postgres:16", {}, None, 0),
     ],
 )
-def test_dump_is_loaded_after_the_first_backup_and_a_new_image(labels, image, health, state, due):
-    for world in (DataWorld(12), DataWorld()):
-        world.add_target()
-        world.declare("db", "a", labels, image=image)
-        given = world.store, world.record("a", "n1", last_backup=LAST), BackupHealth(**health)
-        assert dump_loads.plan_automatic(*given) == (state and DumpLoad(state=state, image=image))
-        assert dump_loads.find_due_time(*given, NOW + 1) == due
+def test_dump_is_loaded_after_the_first_backup_and_a_new_image(world, labels, image, health, state, due):
+    world.add_target()
+    world.declare("db", "a", labels, image=image)
+    given = world.store, world.record("a", "n1", last_backup=LAST), BackupHealth(**health)
+    assert dump_loads.plan_automatic(*given) == (state and DumpLoad(state=state, image=image))
+    assert dump_loads.find_due_time(*given, NOW + 1) == due
 
 
 @pytest.mark.parametrize(
@@ -252,8 +249,8 @@ def test_dump_is_loaded_after_the_first_backup_and_a_new_image(labels, image, he
 def test_repair_is_delayed_after_each_attempt(world, health, error, due):
     known = repository(damage="pack", damaged_at=NOW, **health)
     volume = world.record("a", "n1", repository=known, results=result("backup", error, finished_at=NOW))
-    assert verification.find_repair_time(world.store, volume, POLICY) == NOW + due
-    assert verification.find_repair_time(world.store, volume, replace(POLICY, consistency="stop")) == 0
+    assert verification.find_repair_time(volume, POLICY) == NOW + due
+    assert verification.find_repair_time(volume, replace(POLICY, consistency="stop")) == 0
 
 
 @pytest.mark.parametrize(("error", "damage"), [("", ""), ("locked", "pack")])
@@ -303,9 +300,8 @@ def test_retention_is_suspended_while_the_backups_are_in_doubt(world, fields, de
     assert (bool(step.backup.keep), step.after_damage) == (deletes, after_damage)
 
 
-@pytest.mark.parametrize("level", [10, NEWEST])
-def test_retention_keeps_the_verified_backups_of_the_whole_group(level):
-    world, running = DataWorld(level), operate("backup", "n1", "forget")
+def test_retention_keeps_the_verified_backups_of_the_whole_group():
+    world, running = DataWorld(), operate("backup", "n1", "forget")
     for name, backup in (("a", LAST), ("b", OLDER), ("c", None)):
         world.record(name, "n1", operations=running, repository=repository(verified=backup))
     world.record("d", "n1", operations=(replace(running[0], id="other"),))
@@ -339,7 +335,7 @@ def test_retention_and_a_download_exclude_each_other(world, step, source, confli
 
 def test_last_deleted_backups_are_recorded(world):
     sent = VolumeReport(id="", deleted=(OLDER, *[LAST] * 20))
-    operation = backup_retention.record_deleted(world.store, *operate("backup", "n1", finished_at=5), sent)
+    operation = backup_retention.record_deleted(*operate("backup", "n1", finished_at=5), sent)
     assert (operation.deleted, operation.deleted_count) == ((LAST,) * 20, 21)
     volume = world.record("a", "n1", results={"backup": operation})
     assert [backup_retention.may_have_deleted(volume, since) for since in (4, 5, 6)] == [True, True, False]

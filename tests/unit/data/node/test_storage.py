@@ -296,7 +296,7 @@ def test_staging_volume_that_is_pruned_during_a_restore_leaves_no_empty_volume(t
     run_with_each_fault(tmp_path, Crash(), prepare, check)
 
 
-@pytest.mark.parametrize("staged", [False, True], ids=["level-5", "staged"])
+@pytest.mark.parametrize("staged", [False, True], ids=["unstaged", "staged"])
 @pytest.mark.parametrize("error", [EngineError(500, "restarting"), Crash()], ids=["500", "crash"])
 def test_adoption_keeps_the_last_write(tmp_path, staged, error):
     async def prepare(node):

@@ -102,8 +102,7 @@ async def find_database(
     found = await _list_servers(step, policy, storage, root)
     if not found:
         return None
-    others = found[1:] if step.may_freeze else []  # the other server's files may be safe to copy
-    found[1:] = await asyncio.to_thread(_inspect_others, others, policy, step.volume, root)
+    found[1:] = await asyncio.to_thread(_inspect_others, found[1:], policy, step.volume, root)
     writer, _, report, tags = found[0]
     method = combine_methods([one.method for one in found])
     if method.kind == "unsafe":
@@ -123,8 +122,6 @@ async def find_database(
             reason += "; the copy has only the data that the server has saved to disk" * (
                 method.recipe in WITH_SNAPSHOT
             )
-        if not step.may_freeze:
-            raise VolumeError(f"{reason}, so it cannot be backed up safely while it runs: {STOP}")
         has_recipe = found[0].method.server is not None
         return UndumpedDatabase(reason, {**tags, "fallback": "instant"} if has_recipe else tags)
     database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)

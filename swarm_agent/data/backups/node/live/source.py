@@ -14,12 +14,10 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.stored.volume_records import InstantCopy
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.system.waiting import defer_cancellation, supervise
 from swarm_agent.data.backups.methods.exclusions import PathExclusion
-from swarm_agent.data.backups.methods.methods import STOP
 from swarm_agent.data.backups.node.live import instant, scan, view, view_program
 from swarm_agent.data.backups.node.live.confirmation import Confirm
 from swarm_agent.data.backups.node.live.view import ViewFolder, ViewSettings, VolumeSurvey
@@ -81,13 +79,6 @@ async def open_view(
         folder.create(settings)
         async with files.guard_disk(work):
             survey = VolumeSurvey(*json.loads(await view_program.run("prepare", folder)))
-        if survey.store_count and not step.may_freeze:
-            raise VolumeError(
-                "the volume cannot be copied safely while it is in use, because "
-                f"{instant.describe_stores(survey)}: {STOP}, or leave the database out with backup.exclude. "
-                "If the task's server has a built-in backup method, start the server or name it in "
-                f"{PREFIX}backup.database"
-            )
         copy = InstantCopy(is_skipped=True, reason=search.obstacle) if search and search.obstacle else None
         if survey.needs_instant and (await storage.get(step.volume)).in_pool:
             snapshot = await stack.enter_async_context(storage.open_snapshot(step.volume))
@@ -111,8 +102,8 @@ async def open_view(
 async def _build_settings(
     step: VolumeStep, storage: VolumeStorage, settings: ViewSettings, search: StoreSearch | None
 ) -> ViewSettings:
-    if search is None or not step.may_freeze:
-        return settings._replace(inspects=search is not None)
+    if search is None:
+        return settings
     writers = await snapshot_sets.list_writers(storage, [step.volume])
     return settings._replace(
         inspects=True,

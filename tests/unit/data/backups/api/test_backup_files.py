@@ -290,11 +290,3 @@ def test_response_that_breaks_off_is_a_failure(tmp_path, verb, body):
         result = asyncio.run(run_swarmctl(tmp_path / "api", tmp_path, verb, "db", "rows"))
     assert (result.returncode, "download" in result.stderr) == (2, True), result.stderr
     assert [path.name for path in tmp_path.iterdir()] == ["api"]
-
-
-def test_files_need_level_10(tmp_path):
-    async def scenario(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=9))
-        assert "feature level 10" in (await home.refusal("GET", "/swarm-agent/volumes/db/backups/files"))[1]
-
-    play(tmp_path, scenario)

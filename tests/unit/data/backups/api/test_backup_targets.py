@@ -78,16 +78,6 @@ def test_invalid_target_is_rejected(tmp_path, capsys, target, error):
     play(tmp_path, scenario)
 
 
-def test_targets_need_feature_level_6(tmp_path, capsys):
-    async def scenario(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=5))
-        result = await Modules(home, capsys).run("swarm_settings", backup_targets={"offsite": OFFSITE})
-        assert "feature level 6" in result["msg"]
-        assert "feature level 6" in await deploy(home, build_user())
-
-    play(tmp_path, scenario)
-
-
 def test_password_of_the_state_is_kept_from_workers(tmp_path, capsys):
     async def scenario(home):
         modules, reserved = Modules(home, capsys), "no service or volume may use it"

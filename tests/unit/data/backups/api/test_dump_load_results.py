@@ -11,7 +11,7 @@ from swarm_agent.core.objects.stored.volume_records import (
     ManagedVolume,
     VolumeBackup,
 )
-from tests.unit.core.api.backend_double import play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.data.backups.api.test_volume_backups import MIDNIGHT, add_node, build_service, deploy
 from tests.unit.diagnostics.dashboard.test_dashboard_content import read
 
@@ -37,15 +37,6 @@ def test_dashboard_shows_the_last_load(tmp_path, state, text):
         )
         home.backend.put(volume)
         assert text in await read(home, "volumes")
-
-    play(tmp_path, scenario)
-
-
-def test_load_is_refused_below_level_12(tmp_path):
-    async def scenario(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=11))
-        _, answer = await home.ask("POST", "/swarm-agent/volumes/shop_data/verify", {"Load": True})
-        assert "needs feature level 12" in answer["message"]
 
     play(tmp_path, scenario)
 

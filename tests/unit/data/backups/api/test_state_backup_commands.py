@@ -30,8 +30,8 @@ async def declare(home, capsys):
 def record(home, report):
     store, policy = home.backend.store, state_backups.resolve_policy(home.backend.store)
     status = state_backups.load_status(store, policy)
-    step = state_backups.build_step(store, policy, status, "1", home.backend.now())
-    status = state_backups.record_attempt(status, step, report, store.index)
+    step = state_backups.build_step(policy, status, "1", home.backend.now())
+    status = state_backups.record_attempt(status, step, report, store.index, "")
     home.backend.put(replace(store.cluster, state_backup=status))
 
 
@@ -73,8 +73,6 @@ def test_backup_succeeds_only_with_a_complete_new_backup(tmp_path, capsys):
             assert "as 5cbcea09 in s3:s3.example.com/b/_swarm" in await swarmctl(home, capsys, "backup")
         assert " ago, not verified" in await swarmctl(home, capsys, "volume", "ls")
         assert "The swarm's state: backed up " in await read(home, "volumes")
-        home.backend.put(replace(home.backend.store.cluster, feature_level=9))
-        assert "feature level 10" in await fail(home, capsys, "backup")
 
     play(tmp_path, scenario)
 
@@ -93,7 +91,6 @@ def test_removal_of_old_keys_first_backs_up_the_state(tmp_path, capsys):
     async def scenario(home):
         await declare(home, capsys)
         owner = add_node(home, "host2", "shop_data")
-        home.backend.put(replace(home.backend.store.nodes.get(owner), feature_level=10))
         home.backend.put(ManagedVolume(id="shop_data", owner=owner))
         assert await deploy(home, build_user()) == ""
         words = ("volume", "rekey", "shop_data", "--remove-old", "--detach")

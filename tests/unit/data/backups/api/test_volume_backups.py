@@ -43,7 +43,7 @@ async def deploy(home, spec):
 
 
 def add_node(home, name, *volumes, state=NodeState.READY):
-    node = a_node(name.ljust(25, "0"), name, feature_level=5)
+    node = a_node(name.ljust(25, "0"), name)
     description = replace(node.description, volumes=volumes, volume_tools=("restic", "rsync"))
     home.backend.put(replace(node, description=description, status=replace(node.status, state=state)))
     return node.id

@@ -4,11 +4,10 @@ import shlex
 
 import pytest
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import PREFIX
-from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, ServiceSpec
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
 from swarm_agent.data.backups.methods.methods import choose_method
 
 HOME, DATA, MYSQL = "/var/lib/postgresql", "/var/lib/postgresql/data", "/var/lib/mysql"
@@ -166,16 +165,3 @@ def test_exclusions_with_a_slash_begin_at_the_root():
 def test_invalid_labels_are_rejected(labels):
     with pytest.raises(InvalidSpec, match=f"backup.{next(iter(labels))}"):
         options(build_labels(**labels))
-
-
-@pytest.mark.parametrize(
-    ("labels", "level"),
-    [
-        ({}, 11),
-        ({"consistency": "live"}, 11),
-        ({"consistency": "stop", "exclude": "a"}, 11),
-        ({"consistency": "stop"}, 0),
-    ],
-)
-def test_new_methods_need_level_11(labels, level):
-    assert features.above(10, ServiceSpec(labels=build_labels(**labels)))[0] == level

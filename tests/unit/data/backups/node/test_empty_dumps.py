@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.objects.backup_choice import AmbiguousBackup, BackupOwner
+from swarm_agent.data.backups.node import backup_steps
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.status.redaction import redact
 from tests.lib import local_backups
@@ -56,8 +57,9 @@ def test_tiny_dumps_are_accepted_until_one_has_grown(node):
     assert node.find_latest() == good
 
 
-def test_empty_dump_from_below_level_11_is_restored_only_by_id(node):
-    empty = dump(node, FAILING, owner=None)
+def test_stored_empty_dump_is_restored_only_by_id(node):
+    with mock.patch.object(backup_steps._Runner, "_accepts_tiny_dump", return_value=True):
+        empty = dump(node, FAILING, owner=None)  # as earlier releases stored it
     with pytest.raises(AmbiguousBackup, match=f"{empty}, is a dump of only 20 bytes"):
         node.run("fetch", backup_id="latest")
     with pytest.raises(VolumeError, match="restore-command"):  # the next check

@@ -23,7 +23,6 @@ def find(
     target="/var/lib/mysql",
     database="",
     reports=None,
-    may_freeze=True,
     others=(),
     exclude=(),
     **mount,
@@ -44,9 +43,7 @@ def find(
         volumes=SimpleNamespace(list_users=AsyncMock(return_value=users)),
         engine=SimpleNamespace(call=AsyncMock(side_effect=lambda _, path: responses[path])),
     )
-    step = VolumeStep(
-        id="1", action="backup", volume="db", container=next(iter(commands)), may_freeze=may_freeze
-    )
+    step = VolumeStep(id="1", action="backup", volume="db", container=next(iter(commands)))
     policy = BackupPolicy(repository="", secret="", consistency="auto", database=database, exclude=exclude)
     probe = AsyncMock(side_effect=lambda _, name, *__: parse_report((reports or {}).get(name, "")))
     with patch.object(databases, "run_probe", probe):
@@ -162,12 +159,8 @@ def test_excluded_server_leaves_the_other_one_its_dump(tmp_path, monkeypatch, ot
         assert isinstance(find(tmp_path, commands, "/srv", exclude=("/c",)), databases.UndumpedDatabase)
 
 
-def test_server_without_a_recipe_is_refused_below_level_12(tmp_path):
+def test_server_without_a_recipe_is_not_dumped(tmp_path):
     assert "no built-in backup method for MongoDB" in find(tmp_path, {"server": "mongod"}, "/data/db").reason
-    with pytest.raises(
-        VolumeError, match="no built-in backup method for MongoDB, so it cannot be backed up safely"
-    ):
-        find(tmp_path, {"server": "mongod"}, "/data/db", may_freeze=False)
 
 
 def test_server_that_writes_to_two_volumes_is_refused(tmp_path, monkeypatch):

@@ -158,18 +158,6 @@ def test_excluded_paths_are_neither_stored_nor_inspected(node, consistency):
     assert node.list_files() == kept
 
 
-def test_below_level_12_other_database_is_refused_until_the_label_allows_it(node):
-    node.step = replace(node.step, may_freeze=False)
-    write(node, "mongo/WiredTiger", "mongo/WiredTiger.wt")
-    with pytest.raises(
-        VolumeError, match=r"'/mongo' .* looks like a database of MongoDB: set the label .* to stop"
-    ):
-        node.back_up()
-    assert node.list_ids() == []
-    node.policy = replace(node.policy, database="none")
-    assert [node.back_up()] == node.list_ids()
-
-
 def test_database_that_stays_locked_fails_the_backup(node):
     create_database(node.data / "locked", "delete")
     with contextlib.closing(sqlite3.connect(node.data / "locked")) as database:

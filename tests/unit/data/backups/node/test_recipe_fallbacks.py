@@ -6,7 +6,6 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.data.node.processes import VolumeError
 from tests.lib.live_backups import USER
@@ -65,9 +64,6 @@ def test_image_without_a_program_gets_a_copy_of_one_instant(node, missing):
 def test_container_with_a_user_does_not_become_another_one(node):
     node.engine.container["Config"]["User"] = str(USER - 1)
     assert "Permission denied" in node.run("backup").backups[0].instant.reason
-    node.step = replace(node.step, may_freeze=False)
-    with pytest.raises(VolumeError, match=r"Permission denied.*it cannot be backed up safely while it runs"):
-        node.back_up()
 
 
 @pytest.mark.part("backup-methods")

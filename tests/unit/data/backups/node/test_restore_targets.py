@@ -4,14 +4,12 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage
 from swarm_agent.data.operations import planning
-from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, ManagedSwarm
 
 RESPONSES = {
@@ -25,11 +23,10 @@ RESPONSES = {
 def plan_fetch(monkeypatch):
     monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
 
-    def plan(node, level=NEWEST):
-        swarm = ManagedSwarm(level=level)
+    def plan(node):
+        swarm = ManagedSwarm()
         swarm.start(MOVES)
         swarm.report(node, volume_tools=("restic",), volumes=("data",))
-        swarm.write(replace(swarm.node(node), feature_level=level))
         policy = BackupPolicy(repository="/backups", secret="password")
         swarm.write(
             *swarm.planner.plan_restore("data", swarm.node(node), policy, "latest", "data", force=False)
@@ -49,7 +46,5 @@ def test_restore_does_not_displace_the_volume_of_an_unrelated_container(plan_fet
         asyncio.run(storage.check_replaceable(plan_fetch("n2")))
 
 
-def test_node_receives_the_mounts_of_the_service_from_level_11(plan_fetch):
+def test_node_receives_the_mounts_of_the_service(plan_fetch):
     assert [mount.source for mount in plan_fetch("n2").writer.mounts] == ["data"]
-    older = plan_fetch("n2", level=10)
-    assert (older.writer, older.is_new_node) == (None, False)

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
 from swarm_agent.data.node.engine_volumes import MountingContainer
-from swarm_agent.data.node.processes import VolumeError
 from tests.cluster import database_programs
 from tests.cluster.network.lab import until
 from tests.lib.live_backups import AS_USER, USER, LiveNode, repeating
@@ -122,11 +121,6 @@ def test_postgresql_without_replication_is_copied_from_one_instant(node, option)
     server = Postgres(node, "local all all trust\n", option)
     with server.serve():
         backup, count = server.back_up()
-        node.step = replace(node.step, may_freeze=False)
-        with pytest.raises(
-            VolumeError, match=r"refuses replication.*so it cannot be backed up safely while it runs"
-        ):
-            node.back_up()
     assert backup.instant.reason.startswith("PostgreSQL cannot be dumped: it refuses replication")
     node.restore_for(server.command, server.env)
     server.check_rows(count)

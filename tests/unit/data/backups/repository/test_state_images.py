@@ -94,7 +94,6 @@ class Site:
             backup=self.policy,
             cluster_id="this",
             password=b"correct horse",
-            with_images=True,
         )
         return await backup_steps.run(replace(step, **fields), self, lambda *_: None, self.home.path)
 
@@ -257,7 +256,7 @@ def test_lost_image_of_a_service_is_named_and_stops_retention(run, capsys):
 
 def test_state_is_stored_if_the_images_take_too_long(run, monkeypatch):
     async def story(site):
-        await site.back_up(with_images=False)
+        await site.back_up()
         await site.add(NEW, "web")
         timeout = asyncio.timeout
         monkeypatch.setattr(asyncio, "timeout", lambda seconds: timeout(0.1 if seconds == 1800 else seconds))

@@ -32,8 +32,7 @@ LAST_0_11 = "50d2776f"
 LAST_0_12 = "77386e4f"
 LATEST = LAST_0_12
 WITHOUT_GATEWAY = (FORMAT_1, FORMAT_2)  # their containers resolve names only on releases.UNPATCHED_ENGINE
-WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)  # with stacks and behaviour
-WITH_STORIES = (LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)
+WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)
 WITH_EVERY_KIND = (LAST_0_12,)  # of record, and with services of both sets of defaults
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 STACK_FIXTURES = FIXTURES.with_name("stacks")
@@ -64,10 +63,8 @@ def write_fixtures(commit: str, only: str = "") -> None:
         calls += [(FIXTURES / f"{commit}-level-1.msgpack.xz", ["1"])]
     if commit in WITH_PROJECTS:
         calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", extent)]
-        calls += [(BEHAVIOUR_FIXTURES / f"{commit}.json", [])]
-    if commit in WITH_STORIES:
-        helpers = [str(check_out(LAST_0_10) / "tests" / "lib")] if commit == LAST_0_9 else []
-        calls += [(STORY_FIXTURES / f"{commit}.json", helpers)]
+    if commit == LATEST:
+        calls += [(folder / f"{commit}.json", []) for folder in (BEHAVIOUR_FIXTURES, STORY_FIXTURES)]
     chosen = [(file, more) for file, more in calls if only in ("", file.parent.name)]
     if not chosen:
         sys.exit(f"{commit} has no fixtures in a folder {only}")

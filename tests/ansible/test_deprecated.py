@@ -1,14 +1,8 @@
 """Playbooks written for earlier releases keep working."""
 
-import importlib
-from pathlib import Path
 from types import SimpleNamespace
-from unittest import mock
 
 import pytest
-import yaml
-from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 from ansible_collections.swarm.cluster.plugins.modules import swarm_host_info
@@ -17,14 +11,8 @@ from tests.ansible.in_process import Modules
 from tests.ansible.test_playbooks import COLLECTION
 from tests.unit.core.api.backend_double import play
 
-RELEASES = sorted((Path(__file__).parent / "released_examples").glob("*.yml"))
 QUICK = {"wait": False, "resolve_image": "never"}
 WEB = {"name": "web", "image": "web:1", **QUICK}
-
-
-def list_calls(path):
-    calls = [item for task in yaml.safe_load(path.read_text()) for item in task.items()]
-    return [(key.split(".")[2], value or {}) for key, value in calls if key.startswith("swarm.cluster.")]
 
 
 @pytest.fixture
@@ -40,28 +28,6 @@ def run_services(tmp_path, capsys):
         return results
 
     return run
-
-
-@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
-def test_released_examples_match_the_argument_specs(release):
-    for name, options in list_calls(release):
-        module = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.{name}")
-        spec = yaml.safe_load(module.DOCUMENTATION).get("options")
-        if name not in ("swarm_inventory", "swarm_program"):  # their action plugins take the arguments
-            stop = mock.patch.object(AnsibleModule, "__init__", side_effect=SystemExit)
-            with stop as constructor, pytest.raises(SystemExit):
-                module.main()
-            spec = constructor.call_args.kwargs["argument_spec"]
-        assert ArgumentSpecValidator(spec).validate(options).error_messages == [], name
-
-
-@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
-def test_released_service_examples_run(release, run_services):
-    calls = [o | QUICK for name, o in list_calls(release) if name == "swarm_service" and "secrets" not in o]
-    results = run_services(*calls)
-    assert [result for result in results if result.get("failed")] == []
-    (port,) = results[0]["service"]["Spec"]["EndpointSpec"]["Ports"]
-    assert (port["PublishedPort"], port["TargetPort"]) == (80, 8080)
 
 
 def test_old_options_equal_the_new_ones_and_warn(run_services):

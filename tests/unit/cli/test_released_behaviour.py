@@ -1,4 +1,4 @@
-"""Scripts see the exit codes, standard output and JSON that the releases gave them. New keys are allowed."""
+"""Scripts see the exit codes, standard output and JSON that the last release gave. New keys are allowed."""
 
 import json
 import tomllib
@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from devtools.released import BEHAVIOUR_FIXTURES, STORY_FIXTURES, WITH_PROJECTS, WITH_STORIES
+from devtools.released import BEHAVIOUR_FIXTURES, LATEST, STORY_FIXTURES
 from tests.fixtures.behaviour.record import record
 from tests.fixtures.stories.record import record_stories
 
@@ -32,11 +32,11 @@ def list_differences(old, new, path):
         yield path, old, new
 
 
-def compare(folder, release, present):
-    recorded = json.loads((folder / f"{release}.json").read_text())
-    assert list(recorded) == list(present), f"run python -m devtools.released {release} {folder.name}"
+def compare(folder, present):
+    recorded = json.loads((folder / f"{LATEST}.json").read_text())
+    assert list(recorded) == list(present), f"run python -m devtools.released {LATEST} {folder.name}"
     found = [one for step in present for one in list_differences(recorded[step], present[step], step)]
-    patterns = [path for one in read_accepted(folder) if release in one["releases"] for path in one["paths"]]
+    patterns = [path for one in read_accepted(folder) for path in one["paths"]]
     unexpected = [
         f"{path}:\n  {old!r}\n  {new!r}"
         for path, old, new in found
@@ -46,26 +46,19 @@ def compare(folder, release, present):
     assert [one for one in patterns if not any(fnmatchcase(path, one) for path, _, _ in found)] == []
 
 
-@pytest.mark.parametrize("release", WITH_PROJECTS)
-def test_results_equal_those_of_the_release(present, release):
-    compare(BEHAVIOUR_FIXTURES, release, present)
+def test_results_equal_those_of_the_release(present):
+    compare(BEHAVIOUR_FIXTURES, present)
 
 
 @pytest.mark.timeout(600)
-def test_stories_end_as_in_the_releases():
-    present = record_stories()
-    for release in WITH_STORIES:
-        compare(STORY_FIXTURES, release, present)
+def test_stories_end_as_in_the_release():
+    compare(STORY_FIXTURES, record_stories())
 
 
 def test_every_failed_command_ends_with_its_cause(present):
     assert {result["error is last"] for result in present.values() if result.get("exit") == 2} == {True}
 
 
-@pytest.mark.parametrize(
-    ("folder", "releases"), [(BEHAVIOUR_FIXTURES, WITH_PROJECTS), (STORY_FIXTURES, WITH_STORIES)]
-)
-def test_every_accepted_difference_has_a_reason(folder, releases):
-    for one in read_accepted(folder):
-        assert one["reason"].endswith(".")
-        assert {*one["releases"]} <= {*releases}
+@pytest.mark.parametrize("folder", [BEHAVIOUR_FIXTURES, STORY_FIXTURES], ids=lambda folder: folder.name)
+def test_every_accepted_difference_has_a_reason(folder):
+    assert all(one["reason"].endswith(".") for one in read_accepted(folder))

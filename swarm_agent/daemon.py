@@ -37,8 +37,10 @@ from swarm_agent.core.network.model.contract import NodeNetwork
 from swarm_agent.core.network.state_files import StateFiles
 from swarm_agent.core.node import shutdown
 from swarm_agent.core.node.membership import load_membership
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import (
     InvalidSpec,
+    ReleaseTooOld,
     SwarmError,
 )
 from swarm_agent.core.rpc.poller import start_poller
@@ -162,6 +164,16 @@ def keep_firewall_bypass(config: AgentConfig, text: str) -> AgentConfig:
     return config
 
 
+def _check_pin(config: AgentConfig) -> None:
+    """Stop a manager whose pin is too low before any file changes. A worker has no state that it protects."""
+    if config.feature_level is None:
+        return
+    with contextlib.suppress(InvalidSpec, OSError):  # the daemon's start reports an unreadable membership
+        membership = load_membership(Path(config.state_dir), STORED_FORMS.convert_membership)
+        if membership is not None and membership.role == "manager":
+            features.check_pin(config.feature_level)
+
+
 def _report_state(config: AgentConfig) -> None:
     from swarm_agent.core.node.state_check import check_state  # noqa: PLC0415
 
@@ -194,12 +206,13 @@ def main() -> None:
     try:
         text = read_config(path, must_exist=arguments.config is not None)
         config = parse_config(path, text, STORED_FORMS.convert_config)
+        _check_pin(config)
         if arguments.check_state:
             _report_state(config)
             return
         check_devices(config)
         config = keep_firewall_bypass(config, text)
-    except InvalidSpec as err:
+    except (InvalidSpec, ReleaseTooOld) as err:
         sys.exit(f"swarm-agent: {err}")
     # `systemctl status` shows this digest, so that one can check whether this process has read the current file.
     notify(f"STATUS=configuration {hashlib.sha256(text.encode()).hexdigest()}")

@@ -125,7 +125,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     feature_level: int | None = None
     """Managers only: the highest feature level to accept, so that a downgrade remains possible until an upgrade has proved itself.
-    None: the highest level this release knows."""
+    It is the level of the previous release or of this one; a manager with a lower one does not start. None: the level of this release."""
 
     skip_entries: tuple[str, ...] = ()
     """Managers only: entries of the Raft log to skip, "INDEX:DIGEST" each, as the log of a manager that stopped at one names it. Must be the same
@@ -174,8 +174,8 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     @property
     def level(self) -> int:
-        """The highest feature level this daemon accepts."""
-        return features.latest() if self.feature_level is None else features.at_most(self.feature_level)
+        """The highest feature level this daemon accepts. A pin that is too low stops only a manager."""
+        return features.CURRENT if self.feature_level is None else max(self.feature_level, features.PREVIOUS)
 
     def __post_init__(self) -> None:
         for name in ("join_port", "rpc_port", "raft_port", "wireguard_port"):
@@ -206,10 +206,10 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             raise ValueError(f"log_level {self.log_level!r} is not one of {', '.join(LOG_LEVELS)}")
         if self.log_format not in ("journal", "text"):
             raise ValueError(f"log_format {self.log_format!r} is neither journal nor text")
-        if self.feature_level is not None and not features.FIRST <= self.feature_level <= features.latest():
+        if self.feature_level is not None and not 0 < self.feature_level <= features.CURRENT:
             raise ValueError(
-                f"feature_level {self.feature_level} is not in the range {features.FIRST} to {features.latest()}, "
-                "the highest this release knows"
+                f"feature_level {self.feature_level} is neither {features.PREVIOUS} nor {features.CURRENT}, "
+                "the levels that this release knows"
             )
         for entry in self.skip_entries:
             if not _ENTRY.fullmatch(entry):

@@ -17,7 +17,7 @@ from tests.lib import next_level
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 LATER = "tests.lib.next_level"
-HELD = "feature_level = 1\n"
+HELD = f"feature_level = {features.CURRENT}\n"
 
 
 @pytest.fixture
@@ -49,13 +49,13 @@ def swarm_at_latest_level(lab):
     join_managers(lab)
     lab[1].swarm("service", "create", "-d", "--name", "web", "--replicas", "3", f"{IMAGE}:1", "/task", "serve", "web", "7000")  # fmt: skip
     lab.running(1, "web", 3)
-    assert level(lab, 1) == features.latest()
+    assert level(lab, 1) == features.CURRENT
 
 
 def test_one_that_is_upgraded_and_taken_back_keeps_its_data(lab: Lab) -> None:
     restart(lab, 3, LATER)
     until(lambda: has_web(lab, 3), "the upgraded manager to serve", 30)
-    assert level(lab, 3) == features.latest()
+    assert level(lab, 3) == features.CURRENT
     restart(lab, 3)
     until(lambda: has_web(lab, 3), "the manager that went back to serve", 30)
     lab.running(3, "web", 3)
@@ -68,13 +68,10 @@ def test_the_level_rises_with_the_last_and_then_nobody_goes_back(lab: Lab) -> No
     until(lambda: level(lab, 1) == next_level.NUMBER, "the level to rise", 30)
     restart(lab, 3)
     said = until(lambda: lab[3].get("/info")["Swarm"]["Error"], "it to say why it does not work", 30)
-    assert f"feature level {features.latest()}" in said
+    assert f"feature level {features.CURRENT}" in said
     assert f"level {next_level.NUMBER}" in said
     assert not serves(lab, 3)
     assert has_web(lab, 1)
-    lab[1].swarm(
-        "service", "create", "-d", "--name", "next", "--label", "next=", "--replicas", "0", f"{IMAGE}:1"
-    )
     restart(lab, 3, LATER, HELD)
     until(lambda: "agent.toml" in lab[3].get("/info")["Swarm"]["Error"], "it to say what holds it", 30)
     restart(lab, 3, LATER)

@@ -24,7 +24,6 @@ from collections.abc import Sequence
 from swarm_agent.access.policy import admission
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.control.scheduler.start_order import choose_settings
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -219,7 +218,7 @@ class Decisions:
     def _check_copy(self, store: Store, change: Change) -> None:
         task, before = change.new, change.old
         service, revision = store.services.get(task.service_id), store.revisions.get(task.revision_id)
-        if store.feature_level < features.LEVEL_4 or service is None or revision is None:
+        if service is None or revision is None:
             return
         if (
             not defaults.is_replicated(service.spec)

@@ -26,7 +26,6 @@ from swarm_agent.core.network.model.contract import (
 )
 from swarm_agent.core.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, ProxyView
 from swarm_agent.core.network.model.reserved import describe_pools
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.labels.http_routes import is_proxy
 from swarm_agent.core.objects.labels.options import options
@@ -97,7 +96,7 @@ class WholeView:
             ports=self._ingress + self._host_ports(mine, attached),
             local=tuple(sorted(self._local(mine, attached), key=lambda known: known.task_id)),
             pools=describe_pools(self._store.cluster, self._store.networks.all())
-            if self._store.cluster and self._store.feature_level >= features.LEVEL_10
+            if self._store.cluster
             else AddressPools(),
             routed=tuple(one.subnet for one in node.description.subnets if ":" not in one.subnet),
             members=self._members,
@@ -111,7 +110,7 @@ class WholeView:
         )
 
     def _get_stack(self, labels):
-        return labels.get(STACK_LABEL, "") if self._store.feature_level >= features.LEVEL_10 else ""
+        return labels.get(STACK_LABEL, "")
 
     def _list_stack_services(self, network_id):
         balanced = {vip.service_id for vip in self._vips.get(network_id, ())}
@@ -124,7 +123,7 @@ class WholeView:
 
     def _build_proxy_view(self, node):
         store = self._store
-        if not is_proxy(node.spec.labels) or store.feature_level < features.LEVEL_8:
+        if not is_proxy(node.spec.labels):
             return None
         routes = {s.id: (s.spec.name, r) for s in store.services.all() if (r := options(s.spec.labels).http)}
         targets = []
@@ -336,7 +335,6 @@ def _picked(task: Task, port: PortConfig, addresses: tuple[str, ...] | None) -> 
 
 
 def _overlay(network: Network, cluster: Cluster | None) -> Overlay:
-    detailed = cluster is not None and cluster.feature_level >= features.LEVEL_4
     return Overlay(
         network_id=network.id,
         name=network.spec.name or "",
@@ -345,6 +343,6 @@ def _overlay(network: Network, cluster: Cluster | None) -> Overlay:
         mtu=int((network.spec.options or {}).get(MTU_OPTION, 0)),
         internal=bool(network.spec.internal),
         encrypted=encryption.of_network(network, cluster),
-        spec=network.spec if detailed else None,
-        created_at=network.created_at if detailed else 0,
+        spec=network.spec,
+        created_at=network.created_at,
     )

@@ -269,7 +269,7 @@ def a_cluster(rng: random.Random, id_: str) -> Cluster:
         spec=ClusterSpec(labels=labels),
         root_ca=root,
         join_tokens=JoinTokens(worker="", manager=""),
-        feature_level=rng.choice((1, 4, 8, 9, 10, 10, 11, 14, 15, 15)),
+        feature_level=rng.choice((14, 15, 15)),
         encrypted=rng.random() < 0.5,
     )
 

@@ -12,7 +12,6 @@ import pytest
 from swarm_agent.core.control.orchestrator import slot_index
 from swarm_agent.core.control.orchestrator.rebalance import suggest
 from swarm_agent.core.control.scheduler.feasibility import local_volumes
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -42,7 +41,7 @@ DEEDS = 60
 class Story:
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.c = ModelCluster(seed=seed, level=features.latest())
+        self.c = ModelCluster(seed=seed)
         self.c.keeps_volumes = True
         self.c.outcome = lambda task: TaskState.FAILED if self._image(task) == "bad" else TaskState.RUNNING
         self.c.prepares = lambda task: self._image(task) != "missing"

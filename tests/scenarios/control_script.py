@@ -15,7 +15,7 @@
 ``leader``               another manager leads
 ``gap D``                for so long nobody leads; then another manager does
 ``tasks S``              the tasks that are meant to run, and where; ``all`` shows those that ended too
-``level N``              the swarm's feature level; from here on, nodes report the volumes of their containers
+``volumes``              from here on, nodes report the volumes of their containers
 ``use V N``/``accept V`` as ``swarmctl volume use`` and ``accept``
 ``status S``             update status, job status
 =======================  ==========================================================================================
@@ -144,9 +144,8 @@ class Script:
         service = self.cluster.service(self._ids[name])
         self.cluster.write(msgspec.structs.replace(service, rebalancing=int(count)))
 
-    def _do_level(self, rest: str) -> None:
+    def _do_volumes(self, _rest: str) -> None:
         self.cluster.keeps_volumes = True
-        self.cluster.write(msgspec.structs.replace(self.cluster.store.cluster, feature_level=int(rest)))
 
     def _do_use(self, rest: str) -> None:
         volume, node = rest.split()

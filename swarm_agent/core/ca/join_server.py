@@ -49,9 +49,9 @@ class IssueRequest(msgspec.Struct):
     availability: str = ""
     hostname: str = ""
     clock: int = 0  # of the joining host, nanoseconds since the epoch
-    feature_level: int = features.FIRST  # of the joining host
+    feature_level: int = features.CURRENT  # of the joining host
     host_net: HostNet = HostNet()  # of the joining host
-    used_vxlan_port: int = 0  # by a Docker Swarm on the joining host; older managers ignore it
+    used_vxlan_port: int = 0  # by a Docker Swarm on the joining host
 
 
 class ReissueRequest(msgspec.Struct):

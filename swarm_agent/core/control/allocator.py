@@ -18,7 +18,7 @@ import msgspec
 from swarm_agent.core.control import subnets
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, bare
-from swarm_agent.core.control.subnets import NO_FREE_ADDRESS, Exhausted
+from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects import ipv6
 from swarm_agent.core.objects.causes.codes import Cause
@@ -384,7 +384,7 @@ def _free(usage: ClusterUsage, pool: str, parts: Sequence[_Part], taken: tuple[C
         if not any(address in some for some in taken):
             usage.cursors[pool] = position
             return f"{address}/{part.length}"
-    raise Exhausted(f"{NO_FREE_ADDRESS} in {', '.join(part.text for part in parts)}", Cause.NO_FREE_ADDRESS)
+    raise Exhausted(f"no free address in {', '.join(part.text for part in parts)}", Cause.NO_FREE_ADDRESS)
 
 
 def _place(parts: Sequence[_Part], position: int) -> tuple[_Part, int]:

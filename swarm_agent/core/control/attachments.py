@@ -14,7 +14,6 @@ from swarm_agent.core.control.allocator import (
 )
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.subnets import Exhausted
-from swarm_agent.core.control.tasks import stores_causes
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.stored.records import AttachedNetwork, Attachment, Node
 from swarm_agent.core.store import Change
@@ -55,8 +54,7 @@ def _allocated(p: Transaction, attachment: Attachment) -> Attachment:
         )
         node_address = attachment.node_address or free_node_address(p, attachment.node_id)
     except Exhausted as err:
-        code = err.cause_code if stores_causes(p.view) else ""
-        return msgspec.structs.replace(attachment, refused=str(err), refused_code=code)
+        return msgspec.structs.replace(attachment, refused=str(err), refused_code=err.cause_code)
     return msgspec.structs.replace(attachment, networks=networks, node_address=node_address)
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.start_order import START_FIRST, may_start_first
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.core.objects.labels import readiness
 from swarm_agent.core.objects.labels.options import LOGS, ROUTE_ERRORS, START_TIMEOUT
@@ -43,7 +42,7 @@ def select_present(values: DefaultedValues, spec: ServiceSpec) -> DefaultedValue
     )
 
 
-def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None, level: int) -> ServiceSpec:
+def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
     """Return the spec with its record, and without a filled order that no longer suits it. Idempotent.
 
     An update through Docker's API repeats all values, so those that it leaves unchanged keep their origin.
@@ -52,8 +51,6 @@ def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None, level: int) -> 
         return spec if spec.defaulted is None else replace(spec, defaulted=None)
     before = list_filled(stored) if stored else _NOTHING
     spec = check_order(replace(spec, defaulted=select_present(spec.defaulted or before, spec)))
-    if level < features.LEVEL_12:
-        return replace(spec, defaulted=None)
     # Another spelling of the same record would count as a change.
     unchanged = replace(spec, defaulted=stored.defaulted if stored else None)
     is_same = list_filled(unchanged) == spec.defaulted == before

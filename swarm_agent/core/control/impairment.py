@@ -77,7 +77,7 @@ def find_hold_time(view: View, node: Node | None, task: Task, now: int) -> int:
         return 0
     if not task.preset and _writes_replicated(view, task):
         return 0
-    # Below feature level 6, the start of a condition is not stored.
+    # The control loop dates a condition only after it has been stored.
     return (condition.since or task.updated_at or now) + BRIEF
 
 

@@ -4,7 +4,7 @@
    which its volume would tie to one node.
 2. ``image_paths`` only grows, so a volume stays mounted when a later image or spec omits its path.
 3. ``kept_paths`` are those and the spec's anonymous volumes, except where ``list_unkept`` leaves one out.
-4. They keep the service off older agents, so there are none while it needs such an agent.
+4. They keep the service off agents of the previous release, so there are none while it needs such an agent.
 """
 
 from __future__ import annotations

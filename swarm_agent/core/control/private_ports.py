@@ -62,17 +62,19 @@ def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> Non
             "change the label together with the ports",
             f"Labels['{LABEL}']",
         )
-    # Older nodes serve no single IPv6 address, and accept a neighbour's packets for 127.0.0.1.
+    # A leader of the previous release still admits nodes that are too old. Those may serve no single IPv6
+    # address, and accept a neighbour's packets for 127.0.0.1.
+    if view.cluster is None or features.is_upgraded(view.cluster.feature_level):
+        return
     known = _read_own(before) if before is not None else {}
     demanding = [
         port
         for port, subnets in own.items()
         if subnets != known.get(port) and any(":" in one or one.startswith("127.") for one in subnets)
     ]
-    if demanding and (older := _name_older_nodes(view, features.LEVEL_11)):
+    if demanding and (old := next(filter(features.is_too_old, view.nodes.all()), None)):
         raise FailedPrecondition(
-            f"the address of {_describe(demanding)} needs feature level 11 on every node: "
-            f"upgrade {older}, or remove the port"
+            f"{_describe(demanding)} cannot have this address yet, because {features.describe_too_old(old)}"
         )
 
 
@@ -101,12 +103,16 @@ def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) ->
             path,
         )
     is_new = before is None or ALLOW_LABEL not in before.labels
-    if is_new and (older := _name_older_nodes(view, features.CURRENT)):
+    if is_new and (older := _name_older_nodes(view)):
         raise FailedPrecondition(f"label {ALLOW_LABEL} needs feature level 15 on every node: upgrade {older}")
 
 
-def _name_older_nodes(view: View, level: int) -> str:
-    older = (node for node in view.nodes.all() if 0 < node.feature_level < level)
+def _name_older_nodes(view: View) -> str:
+    older = (
+        node
+        for node in view.nodes.all()
+        if node.feature_level and not features.is_upgraded(node.feature_level)
+    )
     names = sorted(node.description.hostname or node.id for node in older)
     return f"{', '.join(names[:5])}{' and others' if names[5:] else ''}"
 

@@ -19,8 +19,6 @@ from swarm_agent.core.store.uniqueness import all_subnets_of, parse_span
 
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
-NO_FREE_ADDRESS = "no free address"  # how the reason for a full subnet begins, in every release
-
 
 class Exhausted(Exception):
     """A pool is exhausted. The message is shown to users as the reason."""

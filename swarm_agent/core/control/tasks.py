@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import handover
@@ -18,11 +18,6 @@ from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Node, Service, Task, TaskStatus
 from swarm_agent.core.objects.volumes import resolve_directories, resolve_mounts, resolve_path_mounts
 from swarm_agent.core.store import Change, View
-
-
-def stores_causes(view: View) -> bool:
-    """Whether the feature level allows cause codes and the time of a slot's recovery."""
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11
 
 
 def goal(service: Service) -> TaskState:
@@ -99,7 +94,7 @@ def observe(
         task.status,
         state=state,
         message=message,
-        message_code=cause if stores_causes(p.view) else "",
+        message_code=cause,
         err=err,
         err_code="",
         timestamp=p.now,

@@ -11,10 +11,8 @@ from swarm_agent.core.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.core.control.service_logins import get_service_login
 from swarm_agent.core.control.tasks import get_mounts, runs_under_lease
 from swarm_agent.core.dispatcher.extensions import AssignmentAddition
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
-from swarm_agent.core.objects.kept_volumes import UNREAD_IMAGE
-from swarm_agent.core.objects.labels.options import KEEP_IMAGES, find_label, options, swarm_label
+from swarm_agent.core.objects.labels.options import KEEP_IMAGES, options, swarm_label
 from swarm_agent.core.objects.registries import login_for
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import DriverSpec
@@ -22,8 +20,6 @@ from swarm_agent.core.objects.stored.path_records import HOST_PATH
 from swarm_agent.core.objects.stored.records import Revision, Service, Task
 from swarm_agent.core.rpc.messages import Assignment, Piece
 from swarm_agent.core.store import Change, Store, slot_index_key
-
-NODE_DOWN = "node down"  # cause of a task whose predecessor lost its node
 
 
 def kept(store: Store, task: Task) -> bool:
@@ -57,21 +53,10 @@ def held(store: Store, task: Task) -> bool:
     mounted = map(store.volumes.get, get_mounts(store, task) if task.lease else ())
     if any(volume is not None and volume.owner != node.id for volume in mounted):
         return False
-    following, awaited = None, False
-    for other in store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)):
-        if other.ready:
-            return False
-        awaited = awaited or (task.displaced and _is_worth_waiting_for(other, task))
-        if (
-            other.id != task.id
-            and other.desired_state == TaskState.RUNNING
-            and not other.status.state.terminal
-        ):
-            following = other
-    # Below feature level 4 no task is marked as displaced, and only the first replacement counts.
-    return awaited or (
-        following is not None and following.cause == NODE_DOWN and following.node_id not in ("", task.node_id)
-    )
+    slot = list(store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)))
+    if not task.displaced or any(other.ready for other in slot):
+        return False
+    return any(_is_worth_waiting_for(other, task) for other in slot)
 
 
 def _is_worth_waiting_for(new: Task, old: Task) -> bool:
@@ -125,21 +110,7 @@ def assignment(store: Store, task: Task, additions: Iterable[AssignmentAddition]
     )
     for add in additions:
         built = add(store, service, built)
-    sent = _omit_unknown_labels(store, task)
-    return built if sent is task else msgspec.structs.replace(built, task=sent)
-
-
-def _omit_unknown_labels(store: Store, task: Task) -> Task:
-    """Before 0.10.0, a node parses the labels of a task with an unread image, and fails on a newer one."""
-    node = store.nodes.get(task.node_id) if UNREAD_IMAGE in task.service_labels else None
-    if node is None or node.feature_level >= features.LEVEL_12:
-        return task
-    labels = {
-        name: value
-        for name, value in task.service_labels.items()
-        if (label := find_label(name)) is None or label.level.number < features.LEVEL_12
-    }
-    return msgspec.structs.replace(task, service_labels=labels)
+    return built
 
 
 def list_logins(store: Store, service: Service, task: Task) -> dict[str, tuple[str, ...]]:

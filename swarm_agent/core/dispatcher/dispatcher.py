@@ -23,7 +23,13 @@ from swarm_agent.core.dispatcher.identities import IdentityGuard
 from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.core.dispatcher.node_session import NodeSession
-from swarm_agent.core.dispatcher.node_status import mark_left, with_description, with_pause
+from swarm_agent.core.dispatcher.node_status import (
+    lacks_new_fields,
+    mark_left,
+    with_description,
+    with_pause,
+    with_release,
+)
 from swarm_agent.core.dispatcher.node_writer import NodeWriter
 from swarm_agent.core.dispatcher.send_pacer import SendPacer
 from swarm_agent.core.dispatcher.session_timing import compute_timing
@@ -31,7 +37,7 @@ from swarm_agent.core.dispatcher.status_writer import StatusWriter
 from swarm_agent.core.dispatcher.usage_history import UsageHistory
 from swarm_agent.core.objects import features, limits
 from swarm_agent.core.objects.enums import NodeState, TaskState
-from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.core.objects.errors import NotFound, ReleaseTooOld, SwarmError
 from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.ports import PortKey
@@ -41,7 +47,6 @@ from swarm_agent.core.objects.stored.records import (
     Node,
     NodeDescription,
     NodeStatus,
-    Revision,
     Service,
     Task,
 )
@@ -76,17 +81,6 @@ log = logging.getLogger(__name__)
 FIRST_HELLO_S = 30.0  # from a node's certificate until its first session must have started
 RENEWAL_NS = 50_000_000  # time for each node to renew its certificate, when all have to
 REOPENED = 2  # sessions with outdated timing, for each node that joins or is removed
-_DETAIL_LEVELS = {  # from which level on these fields of a description are stored
-    "volume_tools": features.LEVEL_5,
-    "unlimited_logs": features.LEVEL_11,
-    "unchanged_files": features.LEVEL_12,
-    "pool": features.LEVEL_13,
-    "standby_needs": features.LEVEL_14,
-    "network_mounts": features.CURRENT,
-    "unwritten_data": features.CURRENT,
-    "firewall": features.CURRENT,
-    "tunnel_peers": features.CURRENT,
-}
 
 
 class Dispatcher:
@@ -113,6 +107,7 @@ class Dispatcher:
         self._heartbeats = HeartbeatMonitor(store, self.sessions, self._liveness, writer, confirm)
         self._reports = StatusWriter(store, propose)
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
+        self._refused: set[str] = set()  # nodes whose refusal has been logged
         self._pacer = SendPacer(self.sessions)
         self.networks = NetworkFeeds(store, extensions.view_additions)
         self.parts = [create(store, propose, self.sessions, now) for create in extensions.session_parts]
@@ -157,6 +152,10 @@ class Dispatcher:
         if not isinstance(hello, Hello):
             raise SwarmError("the first message of a session must be Hello")
         hello = claims.limit_hello(hello)
+        level = features.compute_level(hello.feature_level, hello.description.agent_version)
+        if level < features.PREVIOUS:
+            raise await self._refuse_release(node_id, hello)
+        hello = msgspec.structs.replace(hello, feature_level=level)
         await self._identities.admit(node_id, hello)  # first: a copy must not use up the node's rate limit
         await self._keep_pace(node_id, claims.units(hello))
         session = NodeSession(self._store, node_id, self._new_id(), hello, self._extensions)
@@ -176,7 +175,7 @@ class Dispatcher:
         session.networks = self.networks.open(node_id, session.touch, hello.networks)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
         try:
-            yield session.build_welcome(self._store.feature_level)
+            yield session.build_welcome()
             async for message in self._messages(session):
                 yield message
         finally:
@@ -185,6 +184,21 @@ class Dispatcher:
             await asyncio.gather(reader, return_exceptions=True)
             if self.sessions.get(node_id) is session:
                 del self.sessions[node_id]
+
+    async def _refuse_release(self, node_id: str, hello: Hello) -> ReleaseTooOld:
+        """Store the release of a refused node, for the finding about it. Its status stays as in a partition."""
+        refused = functools.partial(with_release, hello.feature_level, hello.description.agent_version)
+        node = self._store.nodes.get(node_id)
+        if node is None:
+            raise NotFound(f"node {node_id} not found")
+        message = features.describe_too_old(refused(node))
+        if node_id not in self._refused:
+            self._refused.add(node_id)
+            log.warning("%s", message, extra={"node": node_id})
+        if node_id not in self.sessions and refused(node) != node:  # with a session, this host is a copy
+            await self._keep_pace(node_id, limits.DESCRIPTION_UNITS)
+            await self.change_node(node_id, refused)
+        return ReleaseTooOld(message)
 
     async def _keep_pace(self, node_id: str, units: int) -> None:
         """Wait if this node causes more work than it may."""
@@ -213,7 +227,7 @@ class Dispatcher:
                 session.slowness = message.slowness
             if not session.leaving:
                 self._beat(session, session.period_s)
-            if self._lacks_details(session):
+            if lacks_new_fields(self._store, node_id, session.description):
                 await self.change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
             match message:
@@ -246,7 +260,7 @@ class Dispatcher:
                 case Pausing(seconds):
                     pause_s = max(claims.pause(seconds), session.restart_s)
                     self._liveness.excuse(node_id, asyncio.get_running_loop().time() + pause_s)
-                    await self.change_node(node_id, functools.partial(with_pause, self._store, pause_s))
+                    await self.change_node(node_id, functools.partial(with_pause, pause_s))
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
@@ -312,38 +326,16 @@ class Dispatcher:
             networks = feed.due()
             if networks is not None:
                 out.append(networks)
-        out += session.outbox.due(functools.partial(self._too_old, session))
+        out += session.outbox.due()
         out += (self._question(session, *question) for question in session.questions)
         session.questions.clear()
         return out
 
     def _question(self, session: NodeSession, request_id: str, port: PortKey | None) -> ExaminationWanted:
         """Only to be sent after everything that is due, because it says what the node has then."""
-        tasks = session.outbox.wanted(lambda revision: session.level >= features.needed_by(revision))
         feed = session.networks
         networks = feed.digests() if feed is not None else {}
-        return ExaminationWanted(request_id, tasks, networks, port, session.level >= features.LEVEL_11)
-
-    def _too_old(self, session: NodeSession, task: Task, revision: Revision) -> bool:
-        """Whether the node's release is too old for the task; if so, the task is rejected."""
-        needed = features.needed_by(revision)
-        if session.level >= needed:
-            return False
-        self._reports.report(
-            task.id,
-            session.node_id,
-            msgspec.structs.replace(
-                task.status,
-                state=TaskState.REJECTED,
-                message="rejected",
-                message_code="",
-                err_code="",
-                err=f"the task needs feature level {needed}, but this node's swarm-agent knows only level {session.level}: upgrade it",
-                timestamp=self._store.now,
-                finished_at=self._store.now,
-            ),
-        )
-        return True
+        return ExaminationWanted(request_id, session.outbox.wanted(), networks, port)
 
     def levels(self) -> dict[str, int]:
         """The feature levels of the nodes with an open session, by node id."""
@@ -445,7 +437,7 @@ class Dispatcher:
     async def _record_slowness(self, session: NodeSession) -> None:
         """Store a slow node's grace for the next leader, and pass a manager's slowness to Raft."""
         node = self._store.nodes.get(session.node_id)
-        if node is None or session.leaving or self._store.feature_level < features.LEVEL_5:
+        if node is None or session.leaving:
             return
         if node.role == "manager":
             slowness.record_peer("follower", session.slowness)
@@ -453,7 +445,7 @@ class Dispatcher:
         grace = claims.pause(session.period_s * NEW_LEADER_GRACE * factor)
         if session.restart_s <= grace and node.status.pause != int(grace * defaults.SECOND):
             await self._keep_pace(node.id, limits.DESCRIPTION_UNITS)
-            await self.change_node(node.id, functools.partial(with_pause, self._store, grace))
+            await self.change_node(node.id, functools.partial(with_pause, grace))
 
     def _period_changed(self, limit: int | None = None) -> None:
         """A node learns its heartbeat period at the start of a session, so end all sessions with another period. Their nodes have as long to
@@ -500,23 +492,3 @@ class Dispatcher:
 
     def _described(self, description: NodeDescription, node: Node) -> Node:
         return with_description(self._store, description, node)
-
-    def _lacks_details(self, session: NodeSession) -> bool:
-        """Whether the node reported something before the feature level allowed storing it."""
-        node = self._store.nodes.get(session.node_id)
-        legacy = node is not None and node.conditions and not node.description.conditions
-        if legacy and self._store.feature_level >= features.LEVEL_6:
-            return True
-        if node is not None and any(
-            self._store.feature_level >= level
-            and getattr(session.description, field)
-            and not getattr(node.description, field)
-            for field, level in _DETAIL_LEVELS.items()
-        ):
-            return True
-        return (
-            node is not None
-            and node.description.volume_details is None
-            and session.description.volume_details is not None
-            and self._store.feature_level >= features.LEVEL_4
-        )

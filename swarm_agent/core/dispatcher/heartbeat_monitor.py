@@ -175,7 +175,7 @@ class HeartbeatMonitor:
                 lambda n: (
                     n
                     if n.id in self._liveness or n.status.state == NodeState.DOWN  # it may have left properly
-                    else mark_silent(self._store, n)
+                    else mark_silent(n)
                 ),
             )
         except NotFound:

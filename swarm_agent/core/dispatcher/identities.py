@@ -47,7 +47,7 @@ class HostKey(NamedTuple):
 
 
 def identify_host(hello: Hello) -> HostKey:
-    """Older agents send neither field, so the addresses in their description stand in."""
+    """A host that has found no address of its own sends none, so those in its description stand in."""
     addresses = hello.description.addresses
     fallback = hello.data_addr if hello.data_addr in addresses or not addresses else addresses[0]
     addr = hello.local_addr or fallback
@@ -92,7 +92,7 @@ class IdentityGuard:
             if probed is not None and probed.probe_reply >= number:
                 raise self._refuse(node, host, confirmed=False)
             session = self._sessions.get(node_id)
-            if session is not None and not session.closed and not session.leaving and session.takes_probes:
+            if session is not None and not session.closed and not session.leaving:
                 if session is not probed:
                     probed, number, asked = session, next(self._probes), self._clock()
                     session.tell(Probe(number))
@@ -188,7 +188,7 @@ class IdentityGuard:
             others = f"{'another host' if len(addresses) == 1 else 'other hosts'} at {', '.join(addresses)}"
             message = f"the identity of this node at {self._locate(node)} is also used by {others}"
         try:
-            change = functools.partial(with_condition, self._store, DUPLICATE_IDENTITY, message)
+            change = functools.partial(with_condition, DUPLICATE_IDENTITY, message)
             await self._change_node(node_id, change)
         except SwarmError as err:
             log.info("cannot record a duplicate identity yet: %s", err, extra={"node": node_id})

@@ -38,7 +38,6 @@ from swarm_agent.core.network.model.view_parts import (
     network_part,
     node_part,
 )
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults, local_networks
@@ -420,9 +419,7 @@ class ClusterNetworkState:
         self._put(self._swarm, "underlay", cluster.underlay if cluster is not None else None)
         self._put(self._swarm, "encrypted", encryption.of_node_network(self._store.networks.all(), cluster))
         self._put(self._swarm, "encryption-pending", encryption.is_pending(cluster) or None)
-        pools = None
-        if cluster is not None and cluster.feature_level >= features.LEVEL_10:
-            pools = describe_pools(cluster, self._store.networks.all())
+        pools = describe_pools(cluster, self._store.networks.all()) if cluster is not None else None
         self._put(self._swarm, "pools", pools)
 
     def _derive_node(self, node_id: str, old: Node | None, new: Node | None) -> None:
@@ -468,7 +465,6 @@ class ClusterNetworkState:
         network = self._store.networks.get(network_id)
         if network is None or not network.subnets:
             return None
-        detailed = self._store.feature_level >= features.LEVEL_4
         return Overlay(
             network_id=network.id,
             name=network.spec.name or "",
@@ -477,8 +473,8 @@ class ClusterNetworkState:
             mtu=int((network.spec.options or {}).get(MTU_OPTION, 0)),
             internal=bool(network.spec.internal) or rehearsal.is_isolated(self._store),
             encrypted=encryption.of_network(network, self._store.cluster),
-            spec=network.spec if detailed else None,
-            created_at=network.created_at if detailed else 0,
+            spec=network.spec,
+            created_at=network.created_at,
         )
 
     def _local_network(self, network_id: str) -> LocalNetwork | None:
@@ -516,7 +512,7 @@ class ClusterNetworkState:
             address=bare(address),
             aliases=() if hidden else (*self._aliases(task.revision_id, network_id), *hostnames),
             ready=ready,
-            stack=self._get_stack(task.service_labels),
+            stack=task.service_labels.get(STACK_LABEL, ""),
             starting=starting,
             service_address=rules.get_service_address(network_id),
         )
@@ -535,7 +531,7 @@ class ClusterNetworkState:
             address=bare(address),
             aliases=() if hidden else self._aliases(service.revision_id, network_id),
             by_source=options(service.spec.labels).balance == "source",
-            stack=self._get_stack(service.spec.labels),
+            stack=service.spec.labels.get(STACK_LABEL, ""),
         )
 
     def _stack_service(self, network_id: str, service_id: str) -> StackService | None:
@@ -548,14 +544,10 @@ class ClusterNetworkState:
             return None
         hidden = hides_names(self._store, service.spec.labels, network_id)
         aliases = () if hidden else self._aliases(service.revision_id, network_id)
-        stack = self._get_stack(service.spec.labels)
+        stack = service.spec.labels.get(STACK_LABEL, "")
         return (
             StackService(network_id, service.id, service.spec.name or "", aliases, stack) if stack else None
         )
-
-    def _get_stack(self, labels: Mapping[str, str]) -> str:
-        """Empty below level 10, so that names do not change back and forth with the leader's release."""
-        return labels.get(STACK_LABEL, "") if self._store.feature_level >= features.LEVEL_10 else ""
 
     def _aliases(self, revision_id: str, network_id: str) -> tuple[str, ...]:
         """The aliases in a network; stored templates refer to networks by id."""
@@ -573,7 +565,7 @@ class ClusterNetworkState:
             tuple(part.network_id for part in task.networks),
             is_restricted(self._store, task),
         )
-        servers, stack = self._servers(task), self._get_stack(task.service_labels)
+        servers, stack = self._servers(task), task.service_labels.get(STACK_LABEL, "")
         isolated = rehearsal.is_isolated(self._store)
         return TaskAddress(
             task.id,

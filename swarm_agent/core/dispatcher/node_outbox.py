@@ -7,7 +7,6 @@ of the node needs it; the node drops them by the same rule.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 
 from swarm_agent.core.dispatcher import assignments
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
@@ -52,9 +51,8 @@ class NodeOutbox:
             self._sent[task_id] = (-1, lease)
             self.changed(task_id)
 
-    def due(self, too_old: Callable[[Task, Revision], bool]) -> list[Contents | Assignments]:
-        """The messages to send now, in order; they count as sent. ``too_old``: whether the node's release cannot run a task; such a task is
-        not sent."""
+    def due(self) -> list[Contents | Assignments]:
+        """The messages to send now, in order; they count as sent."""
         full = self._changed is None
         tasks = self._store.tasks
         looked_at = (
@@ -76,7 +74,7 @@ class NodeOutbox:
             ):
                 continue
             revision = self._store.revisions.get(task.revision_id)
-            if revision is None or too_old(task, revision):
+            if revision is None:
                 continue
             self._give(task, revision)
             given.append(self._assign(task))
@@ -91,16 +89,13 @@ class NodeOutbox:
         )
         return [*self._contents_due(), message]
 
-    def wanted(self, fits: Callable[[Revision], bool]) -> dict[str, int]:
-        """What the node has to have after the last message, from the store itself: the desired state of each task. ``fits``: whether its release can run a
-        revision's tasks."""
+    def wanted(self) -> dict[str, int]:
+        """The desired state of each task that the node has to have after the last message, from the store."""
         tasks = (self._store.tasks.get(id_) for id_ in self._store.tasks.ids("node", self._node_id))
         return {
             task.id: assignments.told(self._store, task).desired_state
             for task in tasks
-            if task is not None
-            and (revision := self._store.revisions.get(task.revision_id)) is not None
-            and fits(revision)
+            if task is not None and self._store.revisions.get(task.revision_id) is not None
         }
 
     def _complete(self, task: Task, revision: Revision) -> Revision | None:

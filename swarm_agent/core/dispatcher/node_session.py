@@ -8,7 +8,6 @@ from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
 from swarm_agent.core.dispatcher.network_feed import NetworkFeed
 from swarm_agent.core.dispatcher.node_outbox import NodeOutbox
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.stored.path_records import PathState
 from swarm_agent.core.objects.stored.records import Node
@@ -29,11 +28,7 @@ class NodeSession:
         self.description = hello.description  # as last reported
         self.slowness = hello.slowness  # as last reported
         self.leaving = False
-        self.takes_checks = min(hello.feature_level, store.level) >= features.LEVEL_7
-        self._takes_restarts = store.feature_level >= features.LEVEL_14
-        restart_s = claims.limit_restart(hello.restart_s) if self._takes_restarts else 0.0
-        self._restart_until = asyncio.get_running_loop().time() + restart_s
-        self.takes_probes = bool(hello.boot)
+        self._restart_until = asyncio.get_running_loop().time() + claims.limit_restart(hello.restart_s)
         self.probe_reply = 0  # the number of the last probe that the node has replied to
         self.period_s = 0.0  # the heartbeat period sent in Welcome; the node uses it until its next hello
         self.reconnect_s = 0.0  # likewise
@@ -69,19 +64,9 @@ class NodeSession:
         """The time that is left of the node's planned restart; 0 if there is none."""
         return max(0.0, self._restart_until - asyncio.get_running_loop().time())
 
-    def build_welcome(self, swarm_level: int) -> Welcome:
-        return Welcome(
-            self.id,
-            int(self.period_s * 1e9),
-            answers=True,
-            pauses=True,
-            usage=True,
-            slowness=slowness.get_own() if swarm_level >= features.LEVEL_5 else 0,
-            reconnect_s=self.reconnect_s,
-            checks=self.takes_checks,
-            resumes=swarm_level >= features.LEVEL_9,
-            restarts=self._takes_restarts,
-        )
+    def build_welcome(self) -> Welcome:
+        period = int(self.period_s * 1e9)
+        return Welcome(self.id, period, slowness.get_own(), self.reconnect_s, restarts=True)
 
     def touch(self) -> None:
         """Wake the session: there may be something to send."""

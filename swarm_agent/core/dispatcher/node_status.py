@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
 from swarm_agent.core.dispatcher import claims
@@ -15,6 +17,15 @@ from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.records import Node, NodeDescription
 from swarm_agent.core.store import Store
 
+# The fields of a description that the previous release lacks, with their defaults.
+_NEW_FIELDS: dict[str, Any] = {
+    "network_mounts": {},
+    "unwritten_data": {},
+    "anonymous_volumes": (),
+    "firewall": None,
+    "tunnel_peers": (),
+}
+
 
 def with_state(node: Node, state: NodeState, message: str, code: str = "") -> Node:
     since, pause = 0, node.status.pause
@@ -26,18 +37,15 @@ def with_state(node: Node, state: NodeState, message: str, code: str = "") -> No
     return msgspec.structs.replace(node, status=status)
 
 
-def with_pause(store: Store, seconds: float, node: Node) -> Node:
+def with_pause(seconds: float, node: Node) -> Node:
     """Record an announced restart, or the grace of a slow node, for later leaders."""
-    if store.feature_level < features.LEVEL_4:
-        return node
     status = msgspec.structs.replace(node.status, pause=int(seconds * defaults.SECOND))
     return msgspec.structs.replace(node, status=status)
 
 
-def mark_silent(store: Store, node: Node) -> Node:
+def mark_silent(node: Node) -> Node:
     """Mark a node as down because its heartbeats stopped."""
-    code = Cause.HEARTBEAT_FAILURE if store.feature_level >= features.LEVEL_11 else ""
-    return with_state(node, NodeState.DOWN, HEARTBEAT_FAILURE, code)
+    return with_state(node, NodeState.DOWN, HEARTBEAT_FAILURE, Cause.HEARTBEAT_FAILURE)
 
 
 def mark_left(node: Node) -> Node:
@@ -47,48 +55,40 @@ def mark_left(node: Node) -> Node:
     return msgspec.structs.replace(gone, spec=spec)
 
 
+def with_release(level: int, version: str, node: Node) -> Node:
+    about = msgspec.structs.replace(node.description, agent_version=claims.line(version))
+    return msgspec.structs.replace(node, feature_level=max(level, 1), description=about)
+
+
 def with_description(store: Store, description: NodeDescription, node: Node) -> Node:
     """Take over what a node reports, as far as the limits and the feature level allow."""
     taken = claims.description(description, node, store.nodes.all())
-    if store.feature_level < features.LEVEL_4:
-        taken = msgspec.structs.replace(taken, volume_details=None)
-    if store.feature_level < features.LEVEL_5:
-        taken = msgspec.structs.replace(taken, volume_tools=(), volume_port=0)
-    if store.feature_level < features.LEVEL_11:
-        taken = msgspec.structs.replace(taken, unlimited_logs=False)
-    if store.feature_level < features.LEVEL_12:
-        taken = msgspec.structs.replace(taken, unchanged_files={})
-    if store.feature_level < features.LEVEL_13:
-        taken = msgspec.structs.replace(taken, pool=None)
-    if store.feature_level < features.LEVEL_14:
-        taken = msgspec.structs.replace(taken, standby_needs={})
     if not features.is_upgraded(store.feature_level):
-        taken = msgspec.structs.replace(
-            taken, network_mounts={}, unwritten_data={}, anonymous_volumes=(), firewall=None, tunnel_peers=()
-        )
+        taken = msgspec.structs.replace(taken, **_NEW_FIELDS)
     described = msgspec.structs.replace(node, description=taken)
     reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]
     kept = [one for one in node.conditions if conditions.get_effect(one).by_leader]
-    return _with_conditions(store, described, [*reported, *kept], node.conditions)
+    return _with_conditions(described, [*reported, *kept], node.conditions)
 
 
-def with_condition(store: Store, type_: str, message: str, node: Node) -> Node:
-    """Set a condition that the leader observes; an empty message clears it. Needs feature level 6."""
+def lacks_new_fields(store: Store, node_id: str, reported: NodeDescription) -> bool:
+    """Whether the node reported something before the upgrade was complete that can be stored now."""
+    node = store.nodes.get(node_id)
+    if node is None or not features.is_upgraded(store.feature_level):
+        return False
+    return any(getattr(reported, field) and not getattr(node.description, field) for field in _NEW_FIELDS)
+
+
+def with_condition(type_: str, message: str, node: Node) -> Node:
+    """Set a condition that the leader observes; an empty message clears it."""
     wanted = [one for one in node.conditions if one.type != type_]
     if message:
         wanted.append(NodeCondition(type=type_, message=message))
-    return _with_conditions(store, node, wanted, node.conditions)
+    return _with_conditions(node, wanted, node.conditions)
 
 
-def _with_conditions(
-    store: Store, node: Node, wanted: list[NodeCondition], before: tuple[NodeCondition, ...]
-) -> Node:
+def _with_conditions(node: Node, wanted: list[NodeCondition], before: tuple[NodeCondition, ...]) -> Node:
     since = {one.type: one.since for one in before}
     stored = conditions.sort(msgspec.structs.replace(one, since=since.get(one.type, 0)) for one in wanted)
-    tasks = manager = ""
-    if store.feature_level < features.LEVEL_6:
-        (tasks, manager), stored = conditions.encode_legacy(stored), ()
-    about = msgspec.structs.replace(
-        node.description, conditions=stored, trouble=tasks, manager_trouble=manager
-    )
+    about = msgspec.structs.replace(node.description, conditions=stored)
     return msgspec.structs.replace(node, description=about)

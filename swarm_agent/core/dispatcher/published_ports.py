@@ -152,7 +152,7 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
 
 
 def _limit(port: PublishedPort, allowed: tuple[str, ...]) -> PublishedPort:
-    """Limit the port to these clients, if any. An older node, which ignores them, serves it at no address."""
+    """Limit the port to these clients, if any. The previous release ignores them, and gets no address."""
     if not allowed:
         return port
     at = port.addresses + port.addresses6
@@ -180,7 +180,7 @@ def _picked(table: AddressTable, task: Task, port: PortConfig) -> PublishedPort:
 
 
 def _select_ipv4(subnets: tuple[str, ...]) -> tuple[str, ...]:
-    """Older nodes read only these, and an empty list means all addresses."""
+    """An empty list means all addresses, so a port with only IPv6 addresses gets one that no host has."""
     return subnets and (tuple(one for one in subnets if ":" not in one) or (_NO_ADDRESS,))
 
 

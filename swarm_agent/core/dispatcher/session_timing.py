@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.store import Store
 
@@ -28,7 +27,5 @@ _STEPS = ((400, SessionTiming(20.0, 25.0)), (100, SessionTiming(10.0, 8.0)))
 def compute_timing(store: Store) -> SessionTiming:
     cluster = store.cluster
     period = defaults.heartbeat_period(cluster.spec) if cluster is not None else defaults.HEARTBEAT_PERIOD
-    # An older leader would not wait for nodes that detect its election late, or delay their reconnects.
-    steps = _STEPS if store.feature_level >= features.LEVEL_5 else ()
-    minimum = next((timing for nodes, timing in steps if len(store.nodes) > nodes), SessionTiming(0.0))
+    minimum = next((timing for nodes, timing in _STEPS if len(store.nodes) > nodes), SessionTiming(0.0))
     return SessionTiming(max(period / defaults.SECOND, minimum.period_s), minimum.reconnect_s)

@@ -79,8 +79,6 @@ class StatusWriter:
         task = self._store.tasks.get(task_id)
         if task is None or task.node_id != node_id or status.state < task.status.state:
             return None
-        if self._store.feature_level < features.LEVEL_11:
-            status = replace(status, message_code="", err_code="")
         if not features.is_upgraded(self._store.feature_level):
             status = replace(status, digests_before={}, digests_after={})
         if (

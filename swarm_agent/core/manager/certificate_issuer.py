@@ -73,6 +73,8 @@ class CertificateIssuer:
             raise UserError("A valid join token is necessary to join this cluster")
         if request.availability and request.availability not in AVAILABILITIES:
             raise UserError(f'invalid Availability: "{request.availability}"')
+        if request.feature_level < features.PREVIOUS:
+            raise ReleaseTooOld(features.describe_refused(hostname or "this node", request.feature_level))
         self._check_clock(request.clock, request.hostname)
         self._check_node_network(cluster, request)
         if not request.host_net.has_wireguard and (

@@ -12,7 +12,6 @@ from swarm_agent.core.ca.join_server import Issued, IssueRequest, ReissueRequest
 from swarm_agent.core.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.core.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.core.manager.rpc_handlers import Execute
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.core.rpc.grpc import Client, NotTaken, Redirect, Rpc
 from swarm_agent.core.rpc.messages import (
@@ -134,15 +133,8 @@ class LeaderClient:
         replica = self._replica
         if replica.leadership is not None:
             return replica.leadership.dispatcher.query_usage(query)
-        leader = replica.status.leader
-        if leader is None:
+        if replica.status.leader is None:
             raise Unavailable("resource usage is unavailable: the swarm has no leader")
-        node = replica.store.nodes.get(leader.node_id)
-        if node is None or node.feature_level < features.LEVEL_4:
-            raise Unavailable(
-                "resource usage is unavailable: the leader is below feature level 4. "
-                "Upgrade all managers, and remove feature_level from their agent.toml"
-            )
         try:
             response: UsageResponse = await self.unary("Usage", query)
         except (Redirect, NotTaken) as err:

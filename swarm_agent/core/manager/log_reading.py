@@ -17,7 +17,6 @@ from swarm_agent.core.agent.tasks.container import container_name
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.manager.log_broker import Fetched, LogBroker, Take
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.http_routes import UNROUTED, is_proxy
 from swarm_agent.core.objects.spec import defaults
@@ -524,9 +523,6 @@ class AccessLogReading(LogReading):
                 self._look()
 
     async def _fetch(self, node_id: str, logs: tuple[TaskLog, ...], take: Take) -> Fetched:
-        node = self._store.nodes.get(node_id)
-        if node is not None and 0 < node.feature_level < features.LEVEL_10:
-            return Fetched("its agent has no access log: upgrade it", opened=False)
         logs = tuple(TaskLog(one.task_id, "", one.query, self._query.service_id) for one in logs)
         return await super()._fetch(node_id, logs, take)
 

@@ -51,7 +51,7 @@ class ReachabilityMonitor:
             for node_id, message in self._check(sorted(watched)).items():
                 marked.add(node_id)
                 try:
-                    change = functools.partial(with_condition, self._store, MANAGER_UNREACHABLE, message)
+                    change = functools.partial(with_condition, MANAGER_UNREACHABLE, message)
                     await self._change_node(node_id, change)
                 except SwarmError as err:
                     log.info("cannot record a manager's reachability yet: %s", err, extra={"node": node_id})

@@ -23,7 +23,7 @@ class ManagerSettings(msgspec.Struct, frozen=True):
     advertise_host: str
     raft_dir: Path
     timing: str = "lan"
-    feature_level: int = msgspec.field(default_factory=features.latest)
+    feature_level: int = features.CURRENT
     skipped: dict[int, str] = {}  # as in ``Store``
     hints: Callable[[], tuple[str, ...]] = tuple  # more hosts at which to look for the other managers
     has_log: bool = False  # as in ``MembershipRecord``

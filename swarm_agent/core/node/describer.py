@@ -26,7 +26,6 @@ from swarm_agent.core.node.context import NodeContext
 from swarm_agent.core.node.extensions import NodePart
 from swarm_agent.core.node.state import DESCRIPTION, NodeStateFiles
 from swarm_agent.core.objects.errors import SwarmError
-from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.records import HostNet, NodeDescription
 from swarm_agent.core.system import ticks
 from swarm_agent.core.system.durable_files import read_written, remove_written, write_atomically
@@ -168,13 +167,8 @@ class NodeDescriber:
         return True
 
     def _build(self) -> NodeDescription:
-        tasks, manager = conditions.encode_legacy(self.conditions.current)  # for older leaders
         whole = msgspec.structs.replace(
-            self._description,
-            conditions=self.conditions.current,
-            trouble=tasks,
-            manager_trouble=manager,
-            port_handover=self.handover.status,
+            self._description, conditions=self.conditions.current, port_handover=self.handover.status
         )
         for part in self._parts:
             whole = part.add_status(whole)

@@ -85,6 +85,7 @@ class Enrollment:
         self._environment = environment
 
     async def to_init(self, request: InitRequest) -> EnrollmentPlan:
+        features.check_pin(self._config.feature_level)
         engine = await self._check_engine()
         if other_swarm(engine) and (request.data_path_port or VXLAN_PORT) == _data_path_port(engine):
             raise HttpError(
@@ -142,6 +143,7 @@ class Enrollment:
         from swarm_agent.core.control.subnets import use_of  # noqa: PLC0415
         from swarm_agent.core.manager.backup import Recovery, unseal  # noqa: PLC0415
 
+        features.check_pin(self._config.feature_level)
         await self._check_engine()
         head, meta, pieces = unseal(data, key)
         if why := features.too_low(self._config.level, self._reader.read_level(head.feature_level)):
@@ -175,6 +177,7 @@ class Enrollment:
     async def to_join(self, request: JoinRequest) -> EnrollmentPlan:
         token = request.join_token or ""
         parse_token(token)
+        features.check_pin(self._config.feature_level)
         engine = await self._check_engine()
         listen_host, port = self._listen(request.listen_addr)
         wanted, _ = split_addr(request.advertise_addr or "", port)

@@ -58,7 +58,7 @@ class ManagerRole:
         """``wake`` is called whenever ``conditions`` may have changed."""
         self._node_files = node_files
         self._context, self._environment = context, context.environment
-        self.level = features.latest() if context.config.level is None else context.config.level
+        self.level = context.config.level
         self._ask_leader = ask_leader
         self._spawn = spawn
         self._room = room
@@ -270,6 +270,7 @@ class ManagerRole:
         recovery: Recovery | None = None,
         alone: bool = False,
     ) -> None:
+        features.check_pin(self._context.config.feature_level)
         await import_manager_code(self._context.extensions.manager_modules)
         from swarm_agent.core.manager.manager import Manager  # noqa: PLC0415
         from swarm_agent.core.manager.settings import ManagerSettings  # noqa: PLC0415

@@ -26,7 +26,6 @@ from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.node.runner import LifecycleRunner
 from swarm_agent.core.node.state import NodeStateFiles, begin, forget, repair_files
 from swarm_agent.core.node.stored_member import StoredMember
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.core.system import slowness
@@ -98,7 +97,7 @@ class LocalNode:
         if member is None:
             return self._error
         lost = member.manager.contact.explain_loss() if member.manager is not None else ""
-        return member.session.refusal or member.monitor.error or lost
+        return member.session.refusal or member.session.old_leader or member.monitor.error or lost
 
     @property
     def node_id(self) -> str:
@@ -217,13 +216,11 @@ class LocalNode:
         if self.member is None:
             raise Unavailable(f"this node has no session with a leader: its state is {self.state}")
         try:
-            is_stored = await self.member.session.announce_restart(seconds)
+            await self.member.session.announce_restart(seconds)
         except TimeoutError as err:
             raise Unavailable(
                 "no leader has confirmed the restart: see swarmctl doctor on a manager"
             ) from err
-        if not is_stored:
-            raise HttpError(501, f"announcing a restart needs feature level 14: {features.ADVICE}")
 
     async def backup(self, key: bytes) -> Iterator[bytes]:
         if self.member is None or self.member.manager is None:

@@ -16,7 +16,6 @@ from swarm_agent.core.objects.spec.specs import (
     ConfigSpec,
     NetworkCreate,
     NodeSpec,
-    PortConfig,
     SecretSpec,
     ServiceSpec,
     StackSpec,
@@ -52,7 +51,7 @@ class RemoveNode(Command, frozen=True):
 
 
 class ChangeDepartures(Command, frozen=True):
-    request: DepartureRequest  # feature level 12
+    request: DepartureRequest
 
 
 class Note(Command, frozen=True):
@@ -68,7 +67,7 @@ class CreateService(Command, frozen=True):
     spec: ServiceSpec
     registry_auth: str = ""
     id: str = ""
-    replaces: tuple[str, ...] = ()  # ids of services that the same write removes; feature level 12
+    replaces: tuple[str, ...] = ()  # ids of services that the same write removes
     startable: bool = False  # check it as a ``DeclaredService``
 
 
@@ -79,7 +78,7 @@ class UpdateService(Command, frozen=True):
     version: int
     spec: ServiceSpec
     registry_auth: str = ""
-    replaces: tuple[str, ...] = ()  # feature level 12
+    replaces: tuple[str, ...] = ()
     startable: bool = False
 
 
@@ -103,7 +102,7 @@ class RemoveService(Command, frozen=True):
 
 
 class SetRegistryAuth(Command, frozen=True):
-    """Replace a service's registry credentials and nothing else. Needs feature level 4."""
+    """Replace a service's registry credentials and nothing else."""
 
     service: str
     registry_auth: str
@@ -116,27 +115,27 @@ class PauseUpdate(Command, frozen=True):
 
 
 class RetryService(Command, frozen=True):
-    """End the restart back-off of a service's tasks, and restart those that were given up (feature level 6)."""
+    """End the restart back-off of a service's tasks, and restart those that were given up."""
 
     service: str
 
 
 class RecoverService(Command, frozen=True):
-    """Try a failed service again, as a repeated deployment of its stack does (feature level 12)."""
+    """Try a failed service again, as a repeated deployment of its stack does."""
 
     service: str
     dry_run: bool = False
 
 
 class RunJob(Command, frozen=True):
-    """Start another run of a job now. ``force``: despite ``overlap=forbid`` (feature level 10)."""
+    """Start another run of a job now. ``force``: despite ``overlap=forbid``."""
 
     service: str
     force: bool = False
 
 
 class CreateOneOff(Command, frozen=True):
-    """Prepare a one-off task of a service. Feature level 10, like the next."""
+    """Prepare a one-off task of a service."""
 
     service: str
     args: tuple[str, ...]
@@ -189,7 +188,7 @@ class PlannedEntry(msgspec.Struct, frozen=True):
 
 
 class PlanServices(Command, frozen=True):
-    """In which order these entries can be applied, and which services go first. Feature level 12."""
+    """In which order these entries can be applied, and which services go first."""
 
     entries: tuple[PlannedEntry, ...]
     removed: tuple[str, ...] = ()
@@ -212,21 +211,21 @@ class ApplyStack(Command, frozen=True):
     prune: bool = False
     registry_auth: dict[str, str] = {}
     dry_run: bool = False
-    rollback_on_failure: bool = False  # feature level 8
-    remove: tuple[str, ...] = ()  # services that go even without ``prune``; feature level 12
-    retry: bool = False  # also recover unchanged services that have failed; feature level 12
-    replaces: tuple[str, ...] = ()  # ids of services outside the stack that go; feature level 12
-    only: tuple[str, ...] = ()  # the services of ``spec`` to deploy, if not all; feature level 14
+    rollback_on_failure: bool = False
+    remove: tuple[str, ...] = ()  # services that go even without ``prune``
+    retry: bool = False  # also recover unchanged services that have failed
+    replaces: tuple[str, ...] = ()  # ids of services outside the stack that go
+    only: tuple[str, ...] = ()  # the services of ``spec`` to deploy, if not all
     keep_live_files: bool = False  # refuse to replace a file that a service has changed
 
 
 class RollBackStack(Command, frozen=True):
-    """Return a stack to the deployment with the number ``to``; 0: the previous one. Feature level 8."""
+    """Return a stack to the deployment with the number ``to``; 0: the previous one."""
 
     name: str
     to: int = 0
     dry_run: bool = False
-    fingerprint: str = ""  # of a dry run: refuse if the stack has changed since (feature level 10)
+    fingerprint: str = ""  # of a dry run: refuse if the stack has changed since
 
 
 class FinishDeployment(Command, frozen=True):
@@ -258,7 +257,7 @@ class UnmuteFinding(Command, frozen=True):
     service: str = ""
 
 
-# --- stored images (feature level 8) ---------------------------------------------------------------------
+# --- stored images ---------------------------------------------------------------------------------------
 class CommitImage(Command, frozen=True):
     """``image.holders`` have all its blobs."""
 
@@ -282,16 +281,16 @@ class ReportImageCopy(Command, frozen=True):
 class ExpireImages(Command, frozen=True):
     """Remove the images that nothing keeps."""
 
-    pressure: bool = False  # the sender lacks space (feature level 11, unless it is the leader)
+    pressure: bool = False  # the sender lacks space
 
 
-# --- certificates of routes (feature level 8) -----------------------------------------------------------
+# --- certificates of routes -----------------------------------------------------------------------------
 class ConfigureAcme(Command, frozen=True):
     settings: AcmeSettings | None  # None removes the account
 
 
 class ConfigureFronts(Command, frozen=True):
-    """None keeps a list (feature level 10)."""
+    """None keeps a list."""
 
     headers: tuple[str, ...] | None
     proxy_protocol: tuple[str, ...] | None
@@ -301,7 +300,7 @@ class RenewCertificate(Command, frozen=True):
     host: str
 
 
-# --- notifications (feature level 7) ---------------------------------------------------------------------
+# --- notifications ---------------------------------------------------------------------------------------
 class ConfigureNotifications(Command, frozen=True):
     """``receivers``: URLs by name; None removes one. ``heartbeat_url``: None keeps it, and "" removes it."""
 
@@ -322,7 +321,7 @@ class SilenceNotifications(Command, frozen=True):
     reason: str = ""
 
 
-# --- identities (feature level 8) ------------------------------------------------------------------------
+# --- identities ------------------------------------------------------------------------------------------
 class SetIdentity(Command, frozen=True):
     """Create or change an identity. None and 0 keep what it has."""
 
@@ -364,7 +363,7 @@ class IssueCertificate(Command, frozen=True):
 
 
 class SetPolicies(Command, frozen=True):
-    """``policies``: by stack; None removes one. Feature level 8."""
+    """``policies``: by stack; None removes one."""
 
     policies: dict[str, PolicySpec | None]
     replace: bool = False  # remove all others
@@ -420,8 +419,7 @@ class AttachContainer(Command, frozen=True):
     container: str  # its name
     networks: tuple[WantedNetwork, ...]
     attachment: str = ""
-    ports: tuple[PortConfig, ...] = ()  # only from nodes of earlier releases
-    state: AttachmentState = "running"  # ignored below feature level 4, and by earlier releases
+    state: AttachmentState = "running"
 
 
 class DetachContainer(Command, frozen=True):
@@ -477,7 +475,7 @@ class AddConfigVersion(Command, frozen=True):
 
 
 class SelectVolumeCopy(Command, frozen=True):
-    """Switch to the copy on ``node``, or without one, accept the current copy (feature level 4)."""
+    """Switch to the copy on ``node``, or without one, accept the current copy."""
 
     volume: str
     service: str = ""
@@ -487,7 +485,7 @@ class SelectVolumeCopy(Command, frozen=True):
 
 
 class StartVolumeOperation(Command, frozen=True):
-    """Feature level 5, like the next two. Empty fields of ``backup`` default to the service's labels."""
+    """Empty fields of ``backup`` default to the service's labels."""
 
     volume: str
     operation: str
@@ -499,15 +497,15 @@ class StartVolumeOperation(Command, frozen=True):
     backup: BackupPolicy | None = None
     backup_id: str = ""
     backup_of: str = ""
-    alone: bool = False  # restore; an earlier leader restores every volume alone
-    copy: str = ""  # restore: the id of a kept copy, instead of a backup (feature level 7)
-    accept_size: bool = False  # backup (feature level 11)
-    stack: str = ""  # move: all of its volumes, instead of one (feature level 12)
-    backup_ids: dict[str, str] = {}  # restore: by volume of ``stack``, instead of one (feature level 12)
-    load: bool = False  # verify (feature level 12)
-    only_lost: bool = False  # restore, like the next: see ``data.backups.restore.plans`` (feature level 13)
+    alone: bool = False  # restore
+    copy: str = ""  # restore: the id of a kept copy, instead of a backup
+    accept_size: bool = False  # backup
+    stack: str = ""  # move: all of its volumes, instead of one
+    backup_ids: dict[str, str] = {}  # restore: by volume of ``stack``, instead of one
+    load: bool = False  # verify
+    only_lost: bool = False  # restore, like the next: see ``data.backups.restore.plans``
     despite_kept: bool = False
-    whole_group: bool = False  # restore: the kept copies of all volumes of the group (feature level 14)
+    whole_group: bool = False  # restore: the kept copies of all volumes of the group
 
 
 class QueryVolumes(Command, frozen=True):
@@ -523,17 +521,17 @@ class ListVolumeBackups(Command, frozen=True):
 
 
 class GiveUpData(Command, frozen=True):
-    """Let tasks start without these lost volumes and host paths (feature level 11)."""
+    """Let tasks start without these lost volumes and host paths."""
 
     names: tuple[str, ...]
 
 
 class BackUpState(Command, frozen=True):
-    """Request a backup of the swarm's state to its backup target (feature level 10)."""
+    """Request a backup of the swarm's state to its backup target."""
 
 
 class ReportBackupDamage(Command, frozen=True):
-    """A manager that began to read a backup at ``since`` has met damage (feature level 10)."""
+    """A manager that began to read a backup at ``since`` has met damage."""
 
     volume: str
     location: str  # as in ``BackupPolicy``

@@ -27,7 +27,7 @@ class Trouble(Part, frozen=True, kw_only=True):
     code: str
     entry: str
     what: str
-    task_id: str = ""  # of the task that does not listen on a port (feature level 7)
+    task_id: str = ""  # of the task that does not listen on a port
 
 
 class PathReport(Part, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class PortReport(Part, frozen=True, kw_only=True):
     backends: tuple[str, ...] = ()
     ipv6: bool = False
     answers: dict[str, str] = {}
-    listeners: dict[str, str] = {}  # where those that accept none do listen (feature level 7)
+    listeners: dict[str, str] = {}  # where those that accept none do listen
 
 
 class ConsumerKind(StrEnum):
@@ -80,7 +80,7 @@ class Examination(Part, frozen=True, kw_only=True):
     state: str = ""  # of a manager: the digest of its state; "" if it was not known in time
     state_index: int = 0  # the log entry of that digest, in a report that was not requested
     port: PortReport | None = None  # of the port that was asked about
-    disk_consumers: tuple[DiskConsumer, ...] = ()  # largest first; only on request. Older leaders ignore it
+    disk_consumers: tuple[DiskConsumer, ...] = ()  # largest first
 
 
 def abridged(troubles: Iterable[Trouble]) -> tuple[Trouble, ...]:

@@ -64,7 +64,6 @@ class RequestStreak(msgspec.Struct, frozen=True, array_like=True, gc=False):
     idle_s: float = 0.0  # since the last
     serves: bool = True  # most succeed, or only the last few have failed
     follows_success: bool = False  # the task served the requests before these
-    # Agents before 0.10.0 send none of these:
     successes: int = 0  # with a status of 2xx
     refusals: int = 0  # the last requests, as far as all have a status of 4xx
     refusing_s: float = 0.0  # from the first of those to the last
@@ -77,10 +76,10 @@ class NodeSample(msgspec.Struct, frozen=True, omit_defaults=True):
     tasks: dict[str, UsageSample] = {}
     disk_free: int = 0
     disk_total: int = 0
-    # From proxy hosts, without idle ones (feature level 8).
+    # From proxy hosts, without idle ones.
     routes: dict[str, TrafficSample] = {}  # by service id
     targets: dict[str, TrafficSample] = {}  # by the id of a task on any node
-    streaks: tuple[RequestStreak, ...] = ()  # of services that have changed lately (feature level 11)
+    streaks: tuple[RequestStreak, ...] = ()  # of services that have changed lately
 
 
 class UsagePoint(msgspec.Struct, frozen=True, rename="pascal", gc=False):

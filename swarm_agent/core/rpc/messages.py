@@ -45,11 +45,11 @@ class Assignment(msgspec.Struct, frozen=True):
     task: Task
     logins: dict[str, tuple[str, ...]] = {}
     drain: int = 0
-    volumes: tuple[str, ...] = ()  # managed ones whose data must be here (feature level 5)
-    copies: bool = False  # whether managers keep copies of upstream images (feature level 8)
-    ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
-    donor: str = ""  # the name of the task whose anonymous volumes it inherits (feature level 11)
-    is_rollback: bool = False  # its project files bring back those that were kept (feature level 12)
+    volumes: tuple[str, ...] = ()  # managed ones whose data must be here
+    copies: bool = False  # whether managers keep copies of upstream images
+    ready_check: ReadyCheck | None = None  # until the task runs
+    donor: str = ""  # the name of the task whose anonymous volumes it inherits
+    is_rollback: bool = False  # its project files bring back those that were kept
     keeping: VolumeKeeping | None = None  # None: its anonymous volumes end with it (feature level 15)
 
 
@@ -72,23 +72,21 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     data_addr: str
     manager_addr: str = ""  # managers only: join server
     rpc_addr: str = ""
-    feature_level: int = features.FIRST
+    feature_level: int = features.CURRENT
     slowness: int = 1
-    boot: str = ""  # differs between hosts and between boots; a node that sends it replies to ``Probe``
+    boot: str = ""  # differs between hosts and between boots
     local_addr: str = ""  # one that the host really has, unlike an advertised one behind NAT
     refused: bool = False  # since its last session, even before a restart, it was refused as a second host with this identity
     leasing: bool = False  # it runs tasks under a lease
-    networks: dict[str, int] = {}  # digests of the parts of its network view; only if ``Welcome`` offered it
-    restart_s: float = (
-        0.0  # the time that is left of a planned restart; a new process sends 0 (feature level 14)
-    )
+    networks: dict[str, int] = {}  # digests of the parts of its network view
+    restart_s: float = 0.0  # the time that is left of a planned restart; a new process sends 0
 
 
 class Beat(msgspec.Struct, frozen=True, tag="beat"):
     """A heartbeat; sent five times per heartbeat period, and every second while the node needs a lease."""
 
     lease: int = 0  # a number that the manager confirms with ``Leased``; 0: no lease is needed
-    answer: bool = False  # asks for ``Heard``; only if the manager's ``Welcome`` offers it
+    answer: bool = False  # asks for ``Heard``
     slowness: int = 1  # the node's, see ``swarm_agent.core.system.slowness``
 
 
@@ -107,7 +105,7 @@ class Leaving(msgspec.Struct, frozen=True, tag="leaving"):
 
 
 class Pausing(msgspec.Struct, frozen=True, tag="pausing"):
-    """The node's agent restarts: the manager ignores its silence for ``seconds``. Only sent if the manager's ``Welcome`` offers it."""
+    """The node's agent restarts: the manager ignores its silence for ``seconds``."""
 
     seconds: float
 
@@ -117,13 +115,13 @@ class NetworksWanted(msgspec.Struct, frozen=True, tag="networks-wanted"):
 
 
 class UsageReport(msgspec.Struct, frozen=True, tag="usage"):
-    """The node's resource usage. Only sent if the manager's ``Welcome`` offers it."""
+    """The node's resource usage."""
 
     sample: NodeSample
 
 
 class CheckReport(msgspec.Struct, frozen=True, tag="check"):
-    """The results of the node's own checks; they replace earlier ones. Only sent if ``Welcome`` offers it."""
+    """The results of the node's own checks; they replace earlier ones."""
 
     found: Examination
 
@@ -166,14 +164,15 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
 
     session_id: str
     heartbeat_period: int  # nanoseconds
-    answers: bool = False  # it answers beats that ask for ``Heard``
-    pauses: bool = False  # it understands ``Pausing``
-    usage: bool = False  # it understands ``UsageReport``
-    slowness: int = 0  # the manager's; 0: it ignores that of nodes
+    slowness: int = 1  # the manager's
     reconnect_s: float = 0.0  # a worker that loses this leader may wait so long before it tries another
-    checks: bool = False  # it understands ``CheckReport`` (feature level 7)
-    resumes: bool = False  # all managers omit the parts that ``Hello.networks`` lists (feature level 9)
-    restarts: bool = False  # it has stored ``Hello.restart_s`` (feature level 14)
+    restarts: bool = False  # it has stored ``Hello.restart_s``; false only below ``features.PREVIOUS``
+    # A node of the previous release uses these parts of the protocol only if they are offered.
+    answers: bool = True
+    pauses: bool = True
+    usage: bool = True
+    checks: bool = True
+    resumes: bool = True
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):
@@ -232,7 +231,7 @@ class TaskLog(msgspec.Struct, frozen=True):
     task_id: str
     container: str
     query: dict[str, str]
-    access_log: str = ""  # level 10: a service id; its access log is sent instead
+    access_log: str = ""  # a service id; its access log is sent instead
 
 
 class LogsWanted(msgspec.Struct, frozen=True, tag="logs"):
@@ -253,8 +252,10 @@ class TunnelWanted(msgspec.Struct, frozen=True, omit_defaults=True, tag="tunnel"
 
     request_id: str
     addr: str
-    target: ContainerPort | None = None  # instead of the engine (feature level 14)
-    max_piece: int = 64 * 1024  # bytes of data in a message to this manager; older ones accept no more
+    target: ContainerPort | None = None  # instead of the engine
+    max_piece: int = (
+        64 * 1024
+    )  # bytes of data in a message to this manager; the previous release accepts no more
 
 
 COMPARE_ONLY = ""
@@ -265,14 +266,14 @@ class ExaminationWanted(msgspec.Struct, frozen=True, tag="examination"):
     """Examine this node and call ``Examined`` with this id.
 
     What the node has to have after all earlier messages: ``tasks``: the desired state of each of its tasks; ``networks``: the digests of the parts of its
-    network view. None: not told, by an older manager. ``port``: a published port (protocol, number) to report about.
+    network view. None: there is nothing to compare with. ``port``: a published port (protocol, number) to report about.
     """
 
     request_id: str
     tasks: dict[str, int] | None = None
     networks: dict[str, int] | None = None
     port: tuple[str, int] | None = None
-    disks: bool = False  # report what fills the disks (the node's feature level 11)
+    disks: bool = True  # a node of the previous release reports what fills its disks only on request
 
 
 class Leased(msgspec.Struct, frozen=True, tag="leased"):
@@ -295,10 +296,10 @@ class Silent(msgspec.Struct, frozen=True, tag="silent"):
 
 
 class VolumeSteps(msgspec.Struct, frozen=True, omit_defaults=True, tag="volume-steps"):
-    """All the node's steps. Only sent to nodes that know feature level 5."""
+    """All the node's steps."""
 
     steps: tuple[VolumeStep, ...]
-    # Level 13, like the rest. The standbys' newest snapshot of each volume that the node owns.
+    # The standbys' newest snapshot of each volume that the node owns.
     confirmed: dict[str, int] = {}
     has_unsent: bool = False  # a standby may lack writes, so a shutdown should wait for a last snapshot
     expected: dict[str, ExpectedSnapshots] = {}  # of the volumes that other nodes own
@@ -306,13 +307,13 @@ class VolumeSteps(msgspec.Struct, frozen=True, omit_defaults=True, tag="volume-s
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
-    """Reply at once: another host claims to be this node. Only sent if ``Hello.boot`` was set."""
+    """Reply at once: another host claims to be this node."""
 
     number: int
 
 
 class PathsWanted(msgspec.Struct, frozen=True, tag="paths"):
-    """All host paths that the node has to watch, and those of them to create (feature level 10)."""
+    """All host paths that the node has to watch, and those of them to create."""
 
     request_id: str
     paths: tuple[str, ...] = ()
@@ -320,7 +321,7 @@ class PathsWanted(msgspec.Struct, frozen=True, tag="paths"):
 
 
 class DataWanted(msgspec.Struct, frozen=True, tag="data"):
-    """The node responds with the call ``DataChecked`` (feature level 11)."""
+    """The node responds with the call ``DataChecked``."""
 
     request_id: str
     query: DataQuery
@@ -401,8 +402,8 @@ class Order(msgspec.Struct, frozen=True):
 
     command: AnyCommand
     by: str
-    credential: ClientCredential | None = None  # of an identity (feature level 8); the leader checks it again
-    account: str = ""  # as in ``DeploymentAuthor`` (feature level 13)
+    credential: ClientCredential | None = None  # of an identity; the leader checks it again
+    account: str = ""  # as in ``DeploymentAuthor``
 
 
 class CommandReply(msgspec.Struct, frozen=True):
@@ -517,7 +518,7 @@ class JoinRaft(msgspec.Struct, frozen=True):
     raft_id: int
     rpc_addr: str
     manager_addr: str
-    feature_level: int = features.FIRST
+    feature_level: int = features.CURRENT
 
 
 class Members(msgspec.Struct, frozen=True):
@@ -553,15 +554,15 @@ TYPES: dict[str, tuple[Any, Any]] = {
     "Attach": (AttachContainer | DetachContainer, CommandReply),
     "Health": (Nothing, ManagersHealth),
     "Usage": (UsageQuery, UsageResponse),
-    "Paths": (PathQuery, PathResponse),  # feature level 10
-    "Data": (DataQuery, DataResponse),  # feature level 11, like the next one
+    "Paths": (PathQuery, PathResponse),
+    "Data": (DataQuery, DataResponse),
     "DataChecked": (DataChecked, Nothing),
-    "Findings": (Nothing, FindingSet),  # feature level 7
-    "Discovery": (DiscoveryQuery, DiscoveryResponse),  # feature level 8
-    "FindImage": (ImageQuery, StoredImage),  # feature level 8, like the next two
+    "Findings": (Nothing, FindingSet),
+    "Discovery": (DiscoveryQuery, DiscoveryResponse),
+    "FindImage": (ImageQuery, StoredImage),
     "ReadBlob": (BlobRange, BlobPiece),
     "CopyBlobs": (CopyBlobs, BlobPiece),
-    "AwaitCopy": (ImageQuery, CopyStatus),  # feature level 8, like the next one
+    "AwaitCopy": (ImageQuery, CopyStatus),
     "FilterImages": (ImageNames, ImageNames),
     "JoinRaft": (JoinRaft, Members),
     "LeaveRaft": (LeaveRaft, Nothing),

@@ -23,7 +23,7 @@ MAX = 8
 STALL_S = {2: 0.25, 4: 0.5, MAX: 1.0}  # by factor: the delay of a timer that counts as a stall
 HOLD_S = 120.0  # load comes in bursts, and a slow host looks healthy between them
 STARTUP_STALLS = 20  # a startup counts as this many stalls in a row
-MAX_STRETCHED_S = 300.0  # the heartbeat period that the playbooks set for restarts below feature level 14
+MAX_STRETCHED_S = 300.0  # the heartbeat period that the playbooks set for a stop of all agents
 
 Source = Literal["host", "leader", "follower"]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.departure_records import LOST
@@ -67,6 +68,8 @@ def list_remedies(view: View, node: Node, *, is_due: bool = False) -> list[str]:
     if_gone = "if the host is gone for good, see swarmctl help NODE_DOWN"
     if any(other is not node for other in view.nodes.by("hostname", host.lower())):
         if_gone += f", and use the id {node.id}"
+    if features.is_too_old(node):
+        return [f"start {host} if it is off. {features.describe_too_old(node)}", if_gone]
     if _may_be_locked(view, node):
         unlock = f"docker swarm unlock on {host} once it runs, because autolock locks a manager that restarts"
         return [unlock, if_gone]

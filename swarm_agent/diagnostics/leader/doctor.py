@@ -257,8 +257,7 @@ class Doctor:
         if self._uncompared or elapsed >= IDLE_COMPARE_S or self._reports.has_code("STATE_DIFFERS"):
             self._compared_at, self._uncompared = self._clock(), False
             for session in self._dispatcher.sessions.values():
-                if session.takes_checks:
-                    session.examine(COMPARE_ONLY, None)
+                session.examine(COMPARE_ONLY, None)
 
     async def _update(self) -> None:
         async with self._lock:

@@ -22,7 +22,7 @@ from swarm_agent.core.network.host.port_report import Connect, port_report
 from swarm_agent.core.node.extensions import NodePart
 from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects.errors import SwarmError
-from swarm_agent.core.objects.examination import DiskConsumer, Examination, PortReport, Trouble, abridged
+from swarm_agent.core.objects.examination import Examination, PortReport, Trouble, abridged
 from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.rpc.messages import COMPARE_ONLY, ExaminationWanted, Examined
@@ -189,7 +189,7 @@ class SelfCheck(NodePart):
         paths, port, consumers, _ = await asyncio.gather(
             self._paths.measure(self._views.told),
             self._report_port(wanted.port),
-            self._report_disks(wanted),
+            self._survey_disks(),
             asyncio.gather(*map(self._check_thoroughly, self._checks)),
         )
         clock, state = self._environment.now(), ""
@@ -210,9 +210,6 @@ class SelfCheck(NodePart):
     async def _check_thoroughly(self, check: _Confirmed) -> None:
         with self._supervisor.contain(SELF_CHECK):  # without a response, the node would count as silent
             await check.run(thorough=True)
-
-    async def _report_disks(self, wanted: ExaminationWanted) -> tuple[DiskConsumer, ...]:
-        return await self._survey_disks() if wanted.disks else ()
 
     async def _report_port(self, port: PortKey | None) -> PortReport | None:
         if port is None or self._views.done is None:

@@ -30,7 +30,7 @@ def complete_stack(store: Store, stack: StackSpec) -> StackSpec:
     for spec in stack.services:
         stored = find_stored(store, spec)
         kept = keep_filled(spec, stored)
-        services.append(filled_values.prepare_write(kept, stored, store.feature_level))
+        services.append(filled_values.prepare_write(kept, stored))
     return replace(stack, services=tuple(services))
 
 
@@ -55,8 +55,7 @@ async def complete_service(backend: Reader, request: Request) -> Response:
     if stored is not None and flag(request, "partial"):
         spec = complete_partial(spec, stored)
     spec = keep_filled(spec, stored)
-    level = backend.store.feature_level
-    return json_response(msgspec.to_builtins(filled_values.prepare_write(spec, None, level)))
+    return json_response(msgspec.to_builtins(filled_values.prepare_write(spec, None)))
 
 
 def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:

@@ -11,6 +11,7 @@ from swarm_agent.core.api.backend import Leader, Reader
 from swarm_agent.core.api.docker import services
 from swarm_agent.core.api.leader import service_rows
 from swarm_agent.core.api.leader.writes import check_policies, run_surveys
+from swarm_agent.core.control import filled_values
 from swarm_agent.core.control.orchestrator import stopping
 from swarm_agent.core.control.plan import PlanStep, forecast
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings
@@ -47,7 +48,7 @@ async def plan(backend: Leader, command: PlanService) -> Response:
     spec = service_rows.resolved(store, command.spec)
     now = next(iter(store.services.by("name", (spec.name or "").lower())), None)
     if now is not None:
-        spec = service_rows.with_defaults_checked(backend, name_servers.keep_stored(spec, now.spec), now.spec)
+        spec = filled_values.prepare_write(name_servers.keep_stored(spec, now.spec), now.spec)
     service_rows.acceptable(backend, store, spec, now.spec if now is not None else None)
     if max(service_rows.size(store, s) for s in (spec, now.spec if now is not None else spec)) > MAX_TASKS:
         raise HttpError(

@@ -1,7 +1,6 @@
 """Clusters of mixed releases: the feature level rises with the last manager, and never behind anybody's back.
 
-A later release is played by this one with a level more (``tests.lib.next_level``), an older one by the same, held at its level by
-``feature_level`` in agent.toml: it writes nothing newer and refuses what is newer, which is all that tells the two apart.
+The previous release is played by this one, pinned with ``feature_level`` in agent.toml.
 """
 
 from __future__ import annotations
@@ -12,10 +11,14 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 
+from swarm_agent.core.config import AgentConfig
+from swarm_agent.core.dispatcher.node_session import NodeSession
+from swarm_agent.core.manager.role_manager import admit
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.errors import SwarmError
-from tests.lib import next_level
+from swarm_agent.core.objects.errors import ReleaseTooOld, SwarmError
+from swarm_agent.core.objects.labels.port_addresses import ALLOW_LABEL
+from swarm_agent.core.rpc.messages import JoinRaft, Welcome
 from tests.lib.sim_checks import ClusterChecks, unsettled
 from tests.lib.sim_cluster import SimCluster, simulation
 from tests.lib.sim_host import ApiError
@@ -23,15 +26,10 @@ from tests.lib.sim_host import ApiError
 Story = Callable[[SimCluster], Awaitable[None]]
 
 
-NEXT = next_level.NUMBER
+PREVIOUS, CURRENT = features.PREVIOUS, features.CURRENT
 
 
-@pytest.fixture(autouse=True)
-def later_release(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(features.LEVELS, next_level.NUMBER, next_level.NEXT)
-
-
-def play(story: Story, *, level: int | None = 1, managers: int = 3, workers: int = 1) -> None:
+def play(story: Story, *, level: int | None = PREVIOUS, managers: int = 3, workers: int = 1) -> None:
     """A cluster of managers held at ``level``, the story, and everything as declared at its end."""
 
     async def main(cluster: SimCluster) -> None:
@@ -82,43 +80,28 @@ def test_the_level_rises_after_the_last_manager() -> None:
         for name in ("m1", "m2"):
             await upgrade(c, name)
             await settle()
-            assert level(c) == 1, "one manager does not know more"
+            assert level(c) == PREVIOUS, "one manager does not know more"
         await c.scale("web", 6)
         await c.until_running("web", 6)
-        with pytest.raises(ApiError, match=f"the label next needs feature level {NEXT}.*is at level 1"):
-            await c.create("new", Labels={"next": ""})
+        with pytest.raises(ApiError, match=f"{ALLOW_LABEL} needs feature level {CURRENT}, and this swarm"):
+            await c.create("new", Labels={ALLOW_LABEL: "10.0.0.0/8"})
         await upgrade(c, "m3")
-        await c.until("the level rises", lambda: "" if level(c) == NEXT else "still 1", 30)
+        await c.until("the level rises", lambda: "" if level(c) == CURRENT else "not yet", 30)
         await c.scale("web", 8)
         await c.until_running("web", 8)
-        await c.create("new", Labels={"next": ""})
-        await c.until_running("new", 1)
         await settle()
         known = {n.description.hostname: n.feature_level for n in c.store.nodes.all()}
-        assert known == {"m1": NEXT, "m2": NEXT, "m3": NEXT, "w1": 1}, "a worker holds nothing back"
-
-    play(story)
-
-
-def test_volumes_are_recorded_once_the_level_allows() -> None:
-    async def story(c: SimCluster) -> None:
-        await c.create("db", 1, Container={"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d"}]})
-        await c.until_running("db", 1)
-        for name in ("m1", "m2", "m3"):
-            assert not len(c.store.volume_claims)
-            assert all(n.description.volume_details is None for n in c.store.nodes.all())
-            await upgrade(c, name)
-        await settle()
-        assert [one.current.node_id for one in c.store.volume_claims.all()] == [c.running("db")[0].node_id]
-        assert all(n.description.volume_details == {} for n in c.store.nodes.all())
+        assert known == {"m1": CURRENT, "m2": CURRENT, "m3": CURRENT, "w1": PREVIOUS}, (
+            "a worker holds nothing back"
+        )
 
     play(story)
 
 
 def test_a_new_cluster_is_at_the_level_of_its_founder() -> None:
     async def story(c: SimCluster) -> None:
-        assert level(c) == NEXT
-        assert (await c.api("GET", "/info"))["Swarm"]["FeatureLevel"] == NEXT
+        assert level(c) == CURRENT
+        assert (await c.api("GET", "/info"))["Swarm"]["FeatureLevel"] == CURRENT
 
     play(story, level=None)
 
@@ -130,12 +113,12 @@ def test_a_manager_that_is_away_keeps_the_level_down() -> None:
         await c["m3"].stop()
         await upgrade_all_but(c, "m3")
         await settle()
-        assert level(c) == 1
+        assert level(c) == PREVIOUS
         gone = next(n for n in c.store.nodes.all() if n.description.hostname == "m3")
         shown = await c.api("GET", f"/nodes/{gone.id}")
         demoted = {**shown["Spec"], "Role": "worker"}
         await c.api("POST", f"/nodes/{gone.id}/update", demoted, f"version={shown['Version']['Index']}")
-        await c.until("the level rises", lambda: "" if level(c) == NEXT else "still 1", 30)
+        await c.until("the level rises", lambda: "" if level(c) == CURRENT else "not yet", 30)
         c["m3"].feature_level = None
         c["m3"].start()
 
@@ -154,7 +137,7 @@ def test_a_downgrade_before_the_level_rose_keeps_everything() -> None:
         await upgrade(c, "m1")
         await upgrade(c, "m2")
         before = {t.id for t in c.running("web")}
-        await upgrade(c, "m1", 1)  # back to the older release
+        await upgrade(c, "m1", PREVIOUS)  # back to the older release
         assert c["m1"].daemon.error == ""
         manager = c["m1"].manager
         assert manager is not None
@@ -163,7 +146,7 @@ def test_a_downgrade_before_the_level_rose_keeps_everything() -> None:
         )
         assert {t.id for t in manager.store.tasks.all() if t.status.state == TaskState.RUNNING} >= before
         await settle()
-        assert level(c) == 1
+        assert level(c) == PREVIOUS
         assert {t.id for t in c.running("web")} == before, "nothing was restarted"
 
     play(story)
@@ -173,10 +156,10 @@ def test_a_downgrade_after_the_level_rose_is_refused_and_heals_with_the_upgrade(
     async def story(c: SimCluster) -> None:
         for name in ("m1", "m2", "m3"):
             await upgrade(c, name)
-        await c.until("the level rises", lambda: "" if level(c) == NEXT else "still 1", 30)
+        await c.until("the level rises", lambda: "" if level(c) == CURRENT else "not yet", 30)
         before = {t.id for t in c.running("web")}
-        await restart(c, "m2", 1)
-        await refused(c, "m2", f"supports feature level 1, but the swarm is at level {NEXT}")
+        await restart(c, "m2", PREVIOUS)
+        await refused(c, "m2", f"supports feature level {PREVIOUS}, but the swarm is at level {CURRENT}")
         assert "Its data is untouched" in c["m2"].daemon.error
         assert "agent.toml" in c["m2"].daemon.error, "it says what to do"
         assert (c["m2"].directory / "raft").is_dir()
@@ -185,8 +168,8 @@ def test_a_downgrade_after_the_level_rose_is_refused_and_heals_with_the_upgrade(
         await settle()
         assert c["m2"].daemon.state == "active", "its tasks go on: it is a node still"
         assert {t.id for t in c.running("web")} >= before, "and none was restarted"
-        await restart(c, "m2", 1)  # a second start says the same, whatever came meanwhile
-        await refused(c, "m2", f"supports feature level 1, but the swarm is at level {NEXT}")
+        await restart(c, "m2", PREVIOUS)  # a second start says the same, whatever came meanwhile
+        await refused(c, "m2", f"supports feature level {PREVIOUS}, but the swarm is at level {CURRENT}")
         await upgrade(c, "m2")
         assert c["m2"].daemon.error == ""
 
@@ -197,9 +180,9 @@ def test_a_refused_manager_can_be_made_a_worker() -> None:
     async def story(c: SimCluster) -> None:
         for name in ("m1", "m2", "m3"):
             await upgrade(c, name)
-        await c.until("the level rises", lambda: "" if level(c) == NEXT else "still 1", 30)
-        await restart(c, "m2", 1)
-        await refused(c, "m2", "feature level 1")
+        await c.until("the level rises", lambda: "" if level(c) == CURRENT else "not yet", 30)
+        await restart(c, "m2", PREVIOUS)
+        await refused(c, "m2", f"feature level {PREVIOUS}")
         await c.set_node("m2", Role="worker")
         await c.until("m2 is a worker", lambda: c["m2"].daemon.error or c.nodes_trouble(), 60)
         assert not (c["m2"].directory / "raft").exists()
@@ -210,22 +193,80 @@ def test_a_refused_manager_can_be_made_a_worker() -> None:
 def test_a_manager_below_the_level_is_refused_at_the_door() -> None:
     async def story(c: SimCluster) -> None:
         nodes = len(c.store.nodes)
-        c.feature_level = 1
+        c.feature_level = PREVIOUS
         host = c.add_host("m4")
         with pytest.raises(
             ApiError,
-            match=f"cannot join as a manager.* supports feature level 1, but the swarm is at level {NEXT}",
+            match=f"cannot join as a manager.* supports feature level {PREVIOUS}, but the swarm is at level {CURRENT}",
         ):
             await c.join(host, "Manager")
         assert host.daemon.state == "inactive"
         assert len(c.store.nodes) == nodes
         await c.join(host, "Worker")
         await c.set_node("m4", Role="manager")
-        await refused(c, "m4", f"supports feature level 1, but the swarm is at level {NEXT}")
+        await refused(c, "m4", f"supports feature level {PREVIOUS}, but the swarm is at level {CURRENT}")
         await c.set_node("m4", Role="worker")
         await c.until("m4 is a worker again", c.nodes_trouble, 60)
 
     play(story, level=None)
+
+
+@pytest.mark.parametrize("role", ["Worker", "Manager"])
+def test_host_of_an_old_release_cannot_join(role, monkeypatch):
+    async def story(c):
+        monkeypatch.setattr(AgentConfig, "level", 13)
+        host = c.add_host("old")
+        with pytest.raises(ApiError, match=r"old reports feature level 13.*swarm\.cluster\.upgrade"):
+            await c.join(host, role)
+        assert (host.daemon.state, len(c.store.nodes)) == ("inactive", 1)
+        await c.hosts.pop("old").stop()
+
+    play(story, managers=1, workers=0)
+
+
+def test_manager_of_an_old_release_is_not_admitted_to_raft():
+    async def story(c):
+        raft, request = c.leader().manager.replica.raft, JoinRaft(7, "192.0.2.9:2378", "192.0.2.9:2377", 13)
+        with pytest.raises(ReleaseTooOld, match=r"swarm\.cluster\.upgrade"):
+            await admit(raft, c.store, None, c["m1"].node_id, request)
+        assert len(raft.status().members) == 1
+
+    play(story, managers=1, workers=0)
+
+
+def test_low_pin_lets_a_worker_run_but_makes_no_manager_and_no_member():
+    async def story(c):
+        await restart(c, "w1", 12)
+        await settle()
+        assert c.store.nodes.get(c["w1"].node_id).feature_level == PREVIOUS
+        await c.set_node("w1", Role="manager")
+        await refused(c, "w1", "feature_level in agent.toml is 12")
+        assert not (c["w1"].directory / "raft").exists()
+        await c.set_node("w1", Role="worker")
+        c.feature_level = 12
+        host = c.add_host("new")
+        with pytest.raises(ApiError, match="Remove the setting"):
+            await c.join(host, "Worker")
+        with pytest.raises(ApiError, match="Remove the setting"):
+            await host.api("POST", "/swarm/init", {"AdvertiseAddr": host.addr})
+        await c.hosts.pop("new").stop()
+
+    play(story, managers=1)
+
+
+def test_node_takes_no_orders_from_a_leader_below_the_previous_level(monkeypatch):
+    async def story(c):
+        containers = {one.id for one in c["w1"].engine.running()}
+        with monkeypatch.context() as patch:
+            patch.setattr(NodeSession, "build_welcome", lambda session: Welcome(session.id, 5 * 10**9))
+            await restart(c, "w1", None)
+            await asyncio.sleep(30)
+            assert "swarm.cluster.upgrade" in c["w1"].daemon.error
+            assert c.store.nodes.get(c["w1"].node_id).status.is_silent
+            assert {one.id for one in c["w1"].engine.running()} == containers != set()
+        await c.until("w1 is back", lambda: c["w1"].daemon.error or c.nodes_trouble(), 90)
+
+    play(story, managers=1)
 
 
 def test_what_a_later_release_wrote_stops_a_manager_once_and_says_so(

@@ -10,12 +10,12 @@ import pytest
 
 from swarm_agent.core.agent.session import session
 from swarm_agent.core.agent.session.session import SessionAgent
-from swarm_agent.core.dispatcher import assignments, node_session
+from swarm_agent.core.dispatcher import assignments
 from swarm_agent.core.dispatcher.fencing import Fence
 from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.objects.enums import NodeState
-from swarm_agent.core.rpc.messages import Beat, Welcome
+from swarm_agent.core.rpc.messages import Beat
 from tests.lib.fake_engine import Program
 from tests.lib.optional import unwrap
 from tests.lib.sim_checks import ClusterChecks, unsettled
@@ -133,16 +133,6 @@ def test_sessions_of_an_idle_cluster_last(monkeypatch: pytest.MonkeyPatch) -> No
 
     with simulation(2) as sim:
         sim.run(story(sim.cluster))
-
-
-def test_a_leader_that_knows_no_answers_keeps_its_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
-    def welcome(session_id: str, heartbeat_period: int, **offers: bool) -> Welcome:
-        return Welcome(session_id, heartbeat_period)
-
-    monkeypatch.setattr(node_session, "Welcome", welcome)
-    count = counted(monkeypatch)
-    test_sessions_of_an_idle_cluster_last(monkeypatch)
-    assert count[0] == 0
 
 
 def test_an_agent_that_asks_for_no_answers_keeps_its_session(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,9 +14,8 @@ from tests.sim.diagnostics.test_sim_doctor import asked
 SECONDS = 100  # more than an agent can request when it stops
 
 
-def play(story, managers=3, workers=1, level=None):
+def play(story, managers=3, workers=1):
     async def start(cluster):
-        cluster.feature_level = level
         await cluster.start(managers, workers)
         await story(cluster)
 
@@ -109,17 +108,17 @@ def test_announcement_does_not_extend_a_lease():
     play(story)
 
 
-@pytest.mark.parametrize(("level", "seconds", "status"), [(13, 60, 501), (None, "x", 400), (None, 301, 400)])
-def test_refused_announcement_changes_nothing(level, seconds, status):
+@pytest.mark.parametrize("seconds", ["x", 301])
+def test_refused_announcement_changes_nothing(seconds):
     async def story(cluster):
         node_id = cluster["w1"].node_id
         with pytest.raises(ApiError) as raised:
             await announce(cluster["w1"], seconds)
-        assert raised.value.status == status
+        assert raised.value.status == 400
         await cluster["w1"].power_cut()
         assert await measure_time_to_down(cluster, node_id) < 5
 
-    play(story, 1, 1, level)
+    play(story, 1, 1)
 
 
 def test_announcement_without_a_leader_times_out():

@@ -42,7 +42,6 @@ class Demand:
 def play(story, managers=1, maximum=10, template=(), **labels):
     async def run(cluster):
         await cluster.start(managers, 1)
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         given = {"min": 2, "max": maximum, "cpu": "50%", **labels}
         await cluster.create(
             "web",

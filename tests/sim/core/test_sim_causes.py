@@ -1,10 +1,7 @@
-"""Cause codes are stored from feature level 11 on, and agree with the sentences that older nodes read."""
+"""Cause codes are stored, and agree with the sentences from which old records get theirs."""
 
 import asyncio
 
-import pytest
-
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from tests.lib.fake_engine import Program
@@ -31,8 +28,7 @@ def list_codes(row):
     return []
 
 
-@pytest.mark.parametrize("levels", [(10, 10, 10), (None, None, 10), (None, None, None)], ids=str)
-def test_codes_are_stored_only_when_all_managers_know_them(levels):
+def test_codes_are_stored_with_their_sentences():
     seen = set()
 
     def record(_index, changes):
@@ -44,15 +40,7 @@ def test_codes_are_stored_only_when_all_managers_know_them(levels):
         return next(c.store.services.all()).update_status
 
     async def story(c):
-        c.feature_level = 10
-        await c.start(3, 1)
-        for number, level in enumerate(levels, 1):
-            if level is None:
-                await c[f"m{number}"].stop()
-                c[f"m{number}"].feature_level = None
-                c[f"m{number}"].start()
-                await asyncio.sleep(20)
-        assert c.store.feature_level == (10 if 10 in levels else features.latest())
+        await c.start(1, 1)
         for host in c.hosts.values():
             host.engine.registry = {**host.engine.registry, **RELEASES}
         c.store.watch(record)
@@ -74,4 +62,4 @@ def test_codes_are_stored_only_when_all_managers_know_them(levels):
         sim.loop.after_step = ClusterChecks(sim.cluster)
         sim.run(story(sim.cluster))
     causes = ("task_ended", "not_listening", "heartbeat_failure")
-    assert seen == {("" if 10 in levels else cause, cause) for cause in causes}
+    assert seen == {(cause, cause) for cause in causes}

@@ -136,7 +136,7 @@ def test_worker_serves_discovery_without_a_leader_and_after_a_restart(sockets, t
     play(scenario)
 
 
-def test_label_replaces_tasks_and_older_nodes_get_none(sockets):
+def test_label_replaces_tasks(sockets):
     async def scenario(cluster):
         await cluster.start(1, 1)
         worker = cluster["w1"]
@@ -149,22 +149,5 @@ def test_label_replaces_tasks_and_older_nodes_get_none(sockets):
         assert list_sources(worker) == [worker.daemon.discovery.path]
         with pytest.raises(ApiError, match="a different value of the label swarm-agent-socket"):
             await cluster.api("POST", "/swarm-agent/services/proxy/rollback", query="to=2")
-
-        await worker.stop()
-        worker.feature_level = 7
-        worker.start()
-        await asyncio.sleep(60)
-        assert list_sources(worker) == []
-        assert [reason.code for task in cluster.tasks("proxy") for reason in task.reasons].count("agent") == 1
-
-    play(scenario)
-
-
-def test_label_needs_the_feature_level(sockets):
-    async def scenario(cluster):
-        cluster.feature_level = 7
-        await cluster.start(1, 0)
-        with pytest.raises(ApiError, match="the discovery socket needs feature level 8"):
-            await create_proxy(cluster)
 
     play(scenario)

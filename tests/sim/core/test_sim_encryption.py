@@ -93,7 +93,7 @@ def test_host_without_wireguard_creates_a_swarm_only_with_the_opt_out():
 
 def test_upgraded_swarm_switches_once_every_node_is_reached_and_keeps_its_tasks():
     async def story(c):
-        c.feature_level = features.LEVEL_14
+        c.feature_level = features.PREVIOUS
         await c.start(1, 2)
         await c.create("web", 3, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
         await c.until_running("web", 3)
@@ -127,7 +127,7 @@ def test_node_that_is_down_holds_the_switch():
 
 def test_restore_of_an_earlier_release_encrypts_without_its_former_nodes():
     async def story(c):
-        c.feature_level = features.LEVEL_14
+        c.feature_level = features.PREVIOUS
         await c.start(1, 1)
         key = bytes(32)
         archive = b"".join(await c["m1"].process.run(c["m1"].daemon.host.backup(key)))

@@ -7,7 +7,6 @@ import signal
 
 import pytest
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.system import slowness
@@ -27,9 +26,8 @@ VOLUME = {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}
 scripted = pytest.mark.part("sim-long")
 
 
-def run(story, seed=1, managers=1, workers=2, level=None):
+def run(story, seed=1, managers=1, workers=2):
     async def main(c):
-        c.feature_level = level
         await c.start(managers, workers)
         await story(c)
         for host in c.hosts.values():
@@ -518,19 +516,6 @@ def test_crash_loop_is_noticed_although_every_request_gets_a_response(crashes, e
         await wait_for(c, "no condition", lambda: not list_types(c, "w1"), 20)
 
     run(story)
-
-
-@scripted
-def test_conditions_keep_new_tasks_away_below_feature_level_6():
-    async def story(c):
-        await create_on(c, "w1", "web")
-        STOPPED.inject(c["w1"])
-        crash(c, "w1")
-        await wait_for(c, "healed", lambda: list_hosts(c, "web") and is_whole(c, "web", 1), 10)
-        assert list_types(c, "w1") == [conditions.ENGINE_UNAVAILABLE]
-        assert not any(node.description.conditions for node in c.store.nodes.all())
-
-    run(story, level=features.LEVEL_5)
 
 
 @pytest.mark.parametrize("scaled", [False, True], ids=["update", "scale-down-and-up"])

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored.conditions import ADDRESS_LOST, DUPLICATE_IDENTITY, MANAGER_UNREACHABLE
 from tests.lib.sim_cluster import simulation
@@ -16,9 +15,8 @@ NEW = "10.9.0.200"
 SEEDS = (1, 2, 3)
 
 
-def run(story, seed=1, managers=1, workers=1, level=None):
+def run(story, seed=1, managers=1, workers=1):
     async def main(c):
-        c.feature_level = level
         await c.start(managers, workers)
         await asyncio.sleep(3)
         await story(c)
@@ -350,16 +348,6 @@ def test_reboot_behind_an_open_session_is_no_copy():
         assert not any(one.conditions or one.status.state == NodeState.DOWN for one in versions)
 
     run(story)
-
-
-def test_copy_is_refused_below_the_feature_level_of_conditions():
-    async def story(c):
-        copy = await clone(c, "w1")
-        await asyncio.sleep(10)
-        assert copy.daemon.member.session.refusal
-        assert not node(c, "w1").conditions
-
-    run(story, level=features.LEVEL_5)
 
 
 # --- Raft

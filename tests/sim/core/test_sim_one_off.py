@@ -20,9 +20,6 @@ class Client:
         self.cluster = cluster
 
     async def create(self, service, **body):
-        await self.cluster.until(
-            "level 10", lambda: "" if self.cluster.store.feature_level >= 10 else "lower"
-        )
         path = f"/swarm-agent/services/{service}/runs"
         created = await self.cluster.api("POST", path, {"Cmd": ["migrate"], **body})
         self.id, self.warnings = created["ID"], created["Warnings"]

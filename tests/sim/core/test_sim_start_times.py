@@ -21,7 +21,6 @@ def play(story, *programs):
     async def run(c):
         await c.start(1, 0)
         c["m1"].engine.registry |= {f"app:{n}": program for n, program in enumerate(programs, 1)}
-        await c.until("level 15", lambda: "" if c.store.feature_level >= 15 else "lower")
         await story(c)
 
     with simulation(1) as sim:

@@ -149,7 +149,6 @@ def test_state_backups_resume_after_an_error_in_their_watcher(monkeypatch):
 def test_failure_of_the_doctor_is_notified(monkeypatch, method):
     async def story(cluster):
         await cluster.start(1, 0)
-        await cluster.until("level 7", lambda: "" if cluster.store.feature_level >= 7 else "lower")
         receivers = SimReceivers(cluster)
         await receivers.add("ops")
         monkeypatch.setattr(wiring.Doctor, method, fail)

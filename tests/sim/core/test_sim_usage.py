@@ -2,14 +2,9 @@
 
 import asyncio
 
-import pytest
-
 from swarm_agent.core.agent.usage.cgroups import UsageCounters
 from swarm_agent.core.agent.usage.usage_sampler import UsageReading
-from swarm_agent.core.dispatcher import node_session
-from swarm_agent.core.rpc.messages import Welcome
 from tests.lib.sim_cluster import simulation
-from tests.lib.sim_host import ApiError
 
 
 def read_throttled(containers):
@@ -42,30 +37,6 @@ def test_usage_reaches_every_manager_without_log_entries():
         assert [one["Code"] for one in findings] == ["CPU_THROTTLED"]
         await cluster.remove("web")
         assert await cluster.api(*history) == {web["ID"]: []}
-
-    with simulation(1) as sim:
-        sim.run(scenario(sim.cluster))
-
-
-def test_older_leader_gets_no_reports(monkeypatch):
-    monkeypatch.setattr(node_session, "Welcome", lambda id_, period, **_: Welcome(id_, period))
-
-    async def scenario(cluster):
-        await start(cluster, 1)
-        assert [node["Cpu"] for node in (await cluster.api("GET", "/swarm-agent/stats"))["Nodes"]] == [
-            None
-        ] * 2
-
-    with simulation(1) as sim:
-        sim.run(scenario(sim.cluster))
-
-
-def test_follower_does_not_query_an_older_leader():
-    async def scenario(cluster):
-        cluster.feature_level = 1
-        await cluster.start(2, 0)
-        with pytest.raises(ApiError, match="the leader is below feature level 4"):
-            await cluster["m2"].api("GET", "/swarm-agent/stats")
 
     with simulation(1) as sim:
         sim.run(scenario(sim.cluster))

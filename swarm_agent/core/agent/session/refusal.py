@@ -6,7 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from swarm_agent.core.system.durable_files import remove_written, write_atomically
+from swarm_agent.core.system.durable_files import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -27,14 +27,11 @@ class RefusalFile:
             self.reason = ""
 
     async def save(self, reason: str) -> None:
-        """Store the reason, or remove the file for "". After an error, the next call tries again."""
+        """Store the reason. After an error, the next call tries again."""
         if reason == self.reason:
             return
         try:
-            if reason:
-                await self._write_state(write_atomically, self._path, f"{reason}\n".encode())
-            else:
-                await self._write_state(remove_written, self._path)
+            await self._write_state(write_atomically, self._path, f"{reason}\n".encode())
         except OSError as err:
             log.warning("cannot update %s: %s", self._path, err)
         else:

@@ -18,7 +18,15 @@ from swarm_agent.core.ca.identity_files import NodeIdentity
 from swarm_agent.core.ca.join_server import ManagerAddress
 from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.network.model.view_parts import ReceivedView
-from swarm_agent.core.objects.errors import AlreadyExists, NodeRemoved, NotFound, PermissionDenied, SwarmError
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.errors import (
+    AlreadyExists,
+    NodeRemoved,
+    NotFound,
+    PermissionDenied,
+    ReleaseTooOld,
+    SwarmError,
+)
 from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.leases import RENEW_S
 from swarm_agent.core.objects.samples import NodeSample
@@ -83,6 +91,7 @@ ANNOUNCE_TIMEOUT_S = 5.0  # for a session whose hello announces a planned restar
 SAME_LEADER_S = 3.5  # in a large swarm, a shorter outage does not cost a reconnect window
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
 REFUSED_BACK_OFF_S = (1.0, 5.0)  # the same while another host has this node's identity
+OLD_LEADER_S = 60.0  # each hello makes this node ready, so an old leader must not get them often
 SAID = 10_000  # characters of errors already logged that are remembered
 
 
@@ -140,22 +149,17 @@ class SessionAgent:
         self._networks_wanted = False  # our network view is out of step: waiting for a full one
         self._ask_networks = False  # the request for it has to be sent
         self._beat_now = False
-        self._answers = False  # the manager confirms beats
         self._leasing = False  # the last beat requested a lease
         self._confirmed_at: float | None = None  # the last confirmation, or the first beat that requested one
         self._goodbye_sent = asyncio.Event()
-        self._pauses = False  # the manager supports pauses
-        self._takes_usage = False  # the manager accepts usage reports
-        self._stretches = False  # the swarm waits longer for a slow node
         self._reconnect_s = 0.0  # see ``Welcome``
         self._view = ReceivedView()
-        self._resumes = False  # see ``Welcome``
         self._local = False  # the manager runs in this process
         self._handshake_timeouts: dict[str, int] = {}  # in a row, by address
         self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
         self._usage: NodeSample | None = None
         self._beat_s = 0.0
-        self._takes_checks = self._check_due = False
+        self._check_due = False
         self.build_check_report: Callable[[], Examination | None] = lambda: None
         self._takes_volume_reports = False  # this session has delivered volume steps
         self._volume_reports: dict[str, VolumeReport] = {}
@@ -164,14 +168,14 @@ class SessionAgent:
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
         self._restart_until = -math.inf  # the end of a planned restart; each hello until then announces it
-        self._takes_restarts = False  # see ``Welcome``
         self._over = asyncio.Event()
         self._probe = 0  # the number of a probe to reply to
         self._outdated = ""  # why the open session has to be replaced
         self._refusals = 0  # in a row
         self._refusal_file = refusal_file
-        # Why the leader takes this host for a copy; "" once it has a session.
+        # Why the leader takes this host for a copy. Only an operator ends that.
         self.refusal = refusal_file.reason if refusal_file else ""
+        self.old_leader = ""  # why this node has left the last leader that it reached
         self.leader: str = ""  # RPC address of the manager that serves us
         self.connected = asyncio.Event()
         self._opened = asyncio.Event()  # set with each session that opens
@@ -225,8 +229,8 @@ class SessionAgent:
             self._opened.clear()
             await self._opened.wait()
 
-    async def announce_restart(self, seconds: float) -> bool:
-        """Ask the leader to wait up to ``seconds`` for this node's next process. Returns whether it will.
+    async def announce_restart(self, seconds: float) -> None:
+        """Ask the leader to wait up to ``seconds`` for this node's next process.
 
         The request is part of each hello, so it also reaches a leader that is elected before this process
         ends. The next process does not repeat it, which ends the wait.
@@ -240,13 +244,10 @@ class SessionAgent:
             while self._outdated or not self.connected.is_set():
                 self._opened.clear()
                 await self._opened.wait()
-        if not self._takes_restarts:
-            self._restart_until = -math.inf
-        return self._takes_restarts
 
     async def pause(self) -> None:
         """Announce on the open session, if there is one, that this daemon restarts, so that the leader does not replace its tasks."""
-        if not self.connected.is_set() or not self._pauses:
+        if not self.connected.is_set():
             return
         self._pausing = True
         self._news.set()
@@ -288,6 +289,9 @@ class SessionAgent:
                     await self._back_off(str(err))
                     hint, vain, retry_until = addr, "", None
                     continue
+                except ReleaseTooOld as err:
+                    log.error("manager %s: %s", addr, err)
+                    await asyncio.sleep(OLD_LEADER_S)
                 except PermissionDenied as err:
                     log.warning("manager %s: %s", addr, err)
                 except (SwarmError, OSError) as err:
@@ -316,7 +320,7 @@ class SessionAgent:
                 hint = tried
                 await asyncio.sleep(self._rng.uniform(0, window / 10))
             elif window and retry_until is not None:
-                spread = self._rng.uniform(0, window / 5 if self._resumes else window)
+                spread = self._rng.uniform(0, window / 5)
                 await asyncio.sleep(max(0.0, min(clock(), retry_until) + spread - clock()))
                 retry_until = None
             elif window and (not hint or hint == vain):
@@ -360,19 +364,13 @@ class SessionAgent:
         call = client.bidirectional("Session")
         try:
             welcome = await self._open(call, addr, CONNECT_TIMEOUT_S * factor)
-            if self._refusal_file:  # an older leader admits a refused host once the other one is down
-                await self._refusal_file.save("")
-            self._stretches = bool(welcome.slowness)
             self._record_leader(welcome.slowness)
             self.leader = addr
-            self.refusal, self._refusals, self._probe = "", 0, 0
+            self._probe = 0
             self.connected.set()
             self._opened.set()
             self._assigned, self._confirmed_at = False, None
-            self._answers, self._leasing = welcome.answers, False
-            self._pauses, self._takes_restarts = welcome.pauses, welcome.restarts
-            self._takes_usage = welcome.usage
-            self._takes_checks, self._check_due = welcome.checks, True
+            self._leasing, self._check_due = False, True
             self._takes_volume_reports, self._volume_reports = False, {}
             self._paths_request, self._paths = "", None
             self._networks_wanted = self._ask_networks = False
@@ -391,13 +389,12 @@ class SessionAgent:
     async def _open(self, call: Call, addr: str, connect_timeout_s: float) -> Welcome:
         self._described = None  # hello contains a newer description
         self._outdated = ""
-        kept = self._view.resume()
         hello = msgspec.structs.replace(
             self._hello(),
             slowness=slowness.get_own(),
             refused=bool(self.refusal),
             leasing=self._orders.lease_wanted(),
-            networks=kept if self._resumes else {},
+            networks=self._view.resume(),
             restart_s=max(0.0, self._restart_until - asyncio.get_running_loop().time()),
         )
         self._local = addr == hello.rpc_addr
@@ -417,9 +414,11 @@ class SessionAgent:
             raise SwarmError(f"no response: {err}") from err
         if not isinstance(welcome, Welcome):
             raise SwarmError(f"unexpected first message {welcome!r}")
+        self.old_leader = "" if welcome.restarts else features.OLD_LEADER
+        if self.old_leader:
+            raise ReleaseTooOld(self.old_leader)
         self._welcome_factors.clear()
         self._handshake_timeouts.clear()
-        self._resumes = welcome.resumes
         self._reconnect_s = 0.0 if hello.rpc_addr else welcome.reconnect_s
         return welcome
 
@@ -531,7 +530,7 @@ class SessionAgent:
                 self._beat_now = False
                 next_beat = now + (min(beat_s, RENEW_S) if leasing else ticks.compute_delay(beat_s))
                 lease = self._orders.lease_beat() if leasing else 0
-                await call.write(Beat(lease, self._answers and not leasing, slowness.get_own()))
+                await call.write(Beat(lease, not leasing, slowness.get_own()))
                 self._asked(now, leasing)
             patience = self._compute_confirm_timeout(beat_s, leasing)
             self._must_be_confirmed(loop.time(), patience)
@@ -551,7 +550,7 @@ class SessionAgent:
         raise SwarmError(self._outdated)
 
     def _compute_confirm_timeout(self, beat_s: float, leasing: bool) -> float:
-        factor = slowness.get_factor() if self._stretches else 1
+        factor = slowness.get_factor()
         if leasing:
             return CONFIRM_TIMEOUT_S * min(factor, LEASE_STRETCH)
         if self._local:  # a manager in this process cannot vanish, and ends the session when it is deposed
@@ -562,9 +561,7 @@ class SessionAgent:
 
     def _asked(self, now: float, leasing: bool) -> None:
         """A beat was sent."""
-        if not leasing and not self._answers:
-            self._confirmed_at = None
-        elif self._confirmed_at is None or leasing != self._leasing:
+        if self._confirmed_at is None or leasing != self._leasing:
             self._confirmed_at = now
         self._leasing = leasing
 
@@ -597,10 +594,10 @@ class SessionAgent:
         if self._volume_reports:
             out.append(VolumeReports(tuple(self._volume_reports.values())))
             self._volume_reports = {}
-        if self._usage is not None and self._takes_usage:
+        if self._usage is not None:
             out.append(UsageReport(self._usage))
             self._usage = None
-        if self._check_due and self._takes_checks and (found := self.build_check_report()) is not None:
+        if self._check_due and (found := self.build_check_report()) is not None:
             out.append(CheckReport(found))
             self._check_due = False
         if self._leaving:

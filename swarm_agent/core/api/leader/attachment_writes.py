@@ -82,8 +82,7 @@ def _merge(backend: Leader, id_: str, command: AttachContainer) -> Attachment:
         if not command.networks:
             raise HttpError(404, f"attachment {id_} not found")
         must_be_free(backend.store, id_)
-        _ports_are_free(backend, command.node, command.ports)
-        now = Attachment(id=id_, node_id=command.node, name="", networks=(), ports=command.ports)
+        now = Attachment(id=id_, node_id=command.node, name="", networks=())
     elif now.node_id != command.node:
         raise PermissionDenied(f"attachment {id_} belongs to another node")
     elif now.state != "running" and command.state == "running":

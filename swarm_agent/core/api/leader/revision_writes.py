@@ -16,7 +16,7 @@ from swarm_agent.core.control.orchestrator import jobs
 from swarm_agent.core.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.slot_volumes import is_tracked
-from swarm_agent.core.control.tasks import live, stores_causes
+from swarm_agent.core.control.tasks import live
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
@@ -90,7 +90,7 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
         if status is None or not (going(now) or status.is_retried):
             raise FailedPrecondition(f"service {now.spec.name} is not being updated")
         state = "rollback_paused" if status.state.startswith("rollback") else "paused"
-        cause = UpdateCause(code=Cause.REQUESTED) if stores_causes(backend.store) else None
+        cause = UpdateCause(code=Cause.REQUESTED)
         status = msgspec.structs.replace(
             status, state=state, message=PAUSED_ON_REQUEST, stored_cause=cause, is_retried=False
         )

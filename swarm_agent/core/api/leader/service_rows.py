@@ -28,6 +28,7 @@ from swarm_agent.core.objects.labels import host_paths, http_routes, recommended
 from swarm_agent.core.objects.labels.options import (
     PREFIX,
     SOCKET_LABEL,
+    find_new_label,
     has_early_checks,
     options,
     wants_discovery,
@@ -75,7 +76,7 @@ def created(
     image_paths: tuple[str, ...] = (),
 ) -> tuple[Service, Revision]:
     """A new service with an ``acceptable`` spec, as it would be stored, and its revision. Raises if it conflicts with other objects."""
-    spec = with_defaults_checked(backend, keep_live_count(spec, None), None)
+    spec = filled_values.prepare_write(keep_live_count(spec, None), None)
     contents = resolve_contents(view, spec, chosen=versions)
     number = next_number(view, id_)
     revision = revision_of(id_, spec, network_ids(view, spec), contents.contents, number)
@@ -119,7 +120,7 @@ def updated(
     if backend.store.feature_level >= features.LEVEL_4:
         template = implied.keep_stored(spec.task_template, now.spec.task_template)
         spec = msgspec.structs.replace(spec, task_template=template)
-    spec = with_defaults_checked(backend, keep_live_count(spec, now.spec), now.spec)
+    spec = filled_values.prepare_write(keep_live_count(spec, now.spec), now.spec)
     contents = resolve_contents(view, spec, now, versions)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back
@@ -153,7 +154,7 @@ def back_to(
     check_changeable(now)
     must_be_kept(view, revision)
     spec, revision = carry_volumes(view, now, spec, revision)
-    spec = with_defaults_checked(backend, keep_live_count(spec, now.spec, rollback=True), now.spec)
+    spec = filled_values.prepare_write(keep_live_count(spec, now.spec, rollback=True), now.spec)
     check_scalable(view, spec)
     known = view.revisions.get(revision.id) is not None
     status = UpdateStatus(state="rollback_started", message=message, started_at=backend.now())
@@ -181,10 +182,6 @@ def _admit(admission: Admission, view: View, service: Service) -> Iterator[None]
     """Run the features' checks of a service around the core's own, which are in the block."""
     with admission.prefer_violations(view, service), admission.check_around(view, service):
         yield
-
-
-def with_defaults_checked(backend: Leader, spec: ServiceSpec, before: ServiceSpec | None) -> ServiceSpec:
-    return filled_values.prepare_write(spec, before, backend.store.feature_level)
 
 
 def check_changeable(service: Service) -> None:
@@ -257,10 +254,10 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             "service needs ingress network, but no ingress network is present: docker network create -d overlay --ingress ingress"
         )
     level = backend.store.feature_level
-    needed, what = features.above(level, spec)
-    if what:
+    if not features.is_upgraded(level) and (label := find_new_label(spec.labels)):
         raise Unimplemented(
-            f"{what} needs feature level {needed}, and this swarm is at level {level}: {features.ADVICE}"
+            f"the label {label} needs feature level {features.CURRENT}, and this swarm is at level {level}: "
+            f"{features.ADVICE}"
         )
     with backend.admission.check_around(backend.store, spec):
         private_ports.check_spec(view, spec, before)

@@ -12,7 +12,6 @@ from swarm_agent.core.api.leader.service_rows import (
     resolved,
     updated,
     warnings,
-    with_defaults_checked,
     with_known_digest,
 )
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
@@ -66,7 +65,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         raise InvalidSpec(f"an update of service {service.spec.name} cannot replace that service")
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
     requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
-    spec = with_defaults_checked(backend, requested, service.spec)
+    spec = filled_values.prepare_write(requested, service.spec)
     notices += filled_values.list_warnings(requested, spec)
     acceptable(backend, backend.store, spec, service.spec)
     # Only ``docker stack deploy`` names networks instead of their ids.

@@ -12,7 +12,6 @@ from swarm_agent.core.control.orchestrator.restart import has_worked
 from swarm_agent.core.control.references import KEPT_VERSIONS, owner_of, pinned, references, versions
 from swarm_agent.core.control.revisions import revise, up_to_date
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.deployment_records import ContentRef
@@ -118,8 +117,6 @@ def reconcile_tracking(p: Transaction, service_id: str) -> None:
 
 def _list_unproven(view: View, service: Service, now: int) -> tuple[str, ...]:
     """Return ``unproven_revisions`` after a rotation. It is stored, as a crash loop erases the task history."""
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
-        return ()
     tasks = list(view.tasks.by("service", service.id))
     if not tasks:
         return service.unproven_revisions

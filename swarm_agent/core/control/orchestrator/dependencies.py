@@ -16,7 +16,6 @@ from swarm_agent.core.control.orchestrator.restart import ended_at, restart
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.control.tasks import at_work, live
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.declarations import Dependency
@@ -156,8 +155,7 @@ def record_run(p: Transaction, task: Task) -> None:
     service, revision = p.view.services.get(task.service_id), p.view.revisions.get(task.revision_id)
     if service is None or revision is None or revision.has_run or not _has_run(task):
         return
-    cluster = p.view.cluster
-    if _list_awaited(service) and cluster is not None and cluster.feature_level >= features.LEVEL_6:
+    if _list_awaited(service):
         p.put(replace(revision, has_run=True))
 
 

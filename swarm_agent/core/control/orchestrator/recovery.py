@@ -10,7 +10,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited
-from swarm_agent.core.control.tasks import live, moved_from, stores_causes
+from swarm_agent.core.control.tasks import live, moved_from
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -31,7 +31,7 @@ def find_recovery(view: View, task: Task, slot: list[Task], now: int) -> int:
 
 def carry_recovery(p: Transaction, task: Task) -> int:
     """Return ``recovered_at`` for the successor of a task that is replaced now."""
-    if not task.failures or _has_crashed(task) or not stores_causes(p.view):
+    if not task.failures or _has_crashed(task):
         return 0
     return find_recovery(p.view, task, p.at(task.service_id, task.slot_key), p.now)
 

@@ -39,7 +39,6 @@ from swarm_agent.core.control.tasks import (
     stopped,
 )
 from swarm_agent.core.control.transaction import Health, Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import ENFORCED
 from swarm_agent.core.objects.enums import TaskState
@@ -205,8 +204,7 @@ def _reject(p: Transaction, task: Task) -> None:
 
 def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
     """Replace a task that lost its node, at once and elsewhere. In global modes, the slot ends with the node."""
-    cluster = p.view.cluster
-    if cause == "node down" and cluster is not None and cluster.feature_level >= features.LEVEL_4:
+    if cause == "node down":
         exclusive = task.preset or defaults.is_job(service.spec) or options(service.spec.labels).singleton
         task = msgspec.structs.replace(task, displaced=not exclusive)
     _retire(p, task)

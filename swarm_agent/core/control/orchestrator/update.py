@@ -37,9 +37,8 @@ from swarm_agent.core.control.references import dealt_with, must_be_kept
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.revisions import carry_volumes, previous_of
 from swarm_agent.core.control.service_logins import assign_logins
-from swarm_agent.core.control.tasks import live, make, stores_causes
+from swarm_agent.core.control.tasks import live, make
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.causes.sentences import format_update_stop
 from swarm_agent.core.objects.durations import duration_text
@@ -225,9 +224,7 @@ def _is_held_by_errors(p: Transaction, service: Service, status: UpdateStatus | 
     if errors.routed_service and rules.config.failure_action == "pause":
         return False  # no task is left to replace, and the remedy may be a change of another service
     if detail := route_errors.describe_failure(service):
-        has_results = p.view.cluster is not None and p.view.cluster.feature_level >= features.LEVEL_12
-        route = errors.url if has_results else ""
-        cause = UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail, route=route)
+        cause = UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail, route=errors.url)
         _fail(p, service, status, rules, cause)
         return True
     until = route_errors.get_decision_time(service) if route_errors.is_fatal(service) else 0
@@ -290,8 +287,7 @@ def _pause(
 ) -> None:
     message = format_update_stop("rollback paused" if rules.back else "update paused", cause, note)
     state = "rollback_paused" if rules.back else "paused"
-    stored = cause if stores_causes(p.view) else None
-    _say(p, service, msgspec.structs.replace(status, state=state, message=message, stored_cause=stored))
+    _say(p, service, msgspec.structs.replace(status, state=state, message=message, stored_cause=cause))
 
 
 def _roll_back(p: Transaction, service: Service, before: Revision, cause: UpdateCause) -> None:
@@ -311,7 +307,7 @@ def _roll_back(p: Transaction, service: Service, before: Revision, cause: Update
             state="rollback_started",
             message=format_update_stop("update rolled back", cause),
             started_at=p.now,
-            stored_cause=cause if stores_causes(p.view) else None,
+            stored_cause=cause,
         ),
     )
     p.put(assign_logins(p.view, service, restored))

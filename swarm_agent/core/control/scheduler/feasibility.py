@@ -51,7 +51,7 @@ class Requirements(NamedTuple):
     platforms: tuple[tuple[str, str], ...] = ()  # (os, architecture), "" for any; one must match
     ports: tuple[tuple[str, int], ...] = ()  # (protocol, port) on the host
     addressed: bool = False  # whether it needs an address on the node network
-    level: int = features.FIRST  # the feature level that the agent needs
+    keeps_volumes: bool = False  # whether it has kept volumes, which only an upgraded agent mounts
     shares_ports: bool = False  # whether the engine may hold ``ports``, during their handover
     source_guard: bool = False  # whether the node must enforce it
     engine: int = 0  # the oldest major version that supports its mounts
@@ -102,16 +102,15 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         ports=tuple(sorted(set(ports.host_ports(revision)))),
         addressed=addressed,
         shares_ports=is_handed_over(revision, view),
-        level=max(features.needed_by(revision), _find_volume_level(service)),
+        keeps_volumes=_has_kept_volumes(service),
         engine=engine_needs.find_need(template).release,
         source_guard=service is not None and find_policy(view, service.spec.labels) is not None,
     )
 
 
-def _find_volume_level(service: Service | None) -> int:
-    """An older agent would mount an empty volume in place of a kept one, which a global task has never left."""
-    is_kept = service is not None and service.kept_paths and not defaults.is_global(service.spec)
-    return features.CURRENT if is_kept else features.FIRST
+def _has_kept_volumes(service: Service | None) -> bool:
+    """The previous release would mount an empty volume instead. A global task has never left its own."""
+    return service is not None and bool(service.kept_paths) and not defaults.is_global(service.spec)
 
 
 def is_handed_over(revision: Revision, view: View) -> bool:
@@ -241,7 +240,7 @@ def refusal(
 
 def static_refusal(requirements: Requirements, node: Node) -> str:
     """As :func:`refusal`, but only the filters that depend on nothing but the node's row."""
-    if requirements.level > max(node.feature_level, features.FIRST):
+    if requirements.keeps_volumes and not features.is_upgraded(node.feature_level):
         return "agent"
     if requirements.engine and engine_needs.is_older(node.description.engine_version, requirements.engine):
         return "engine"

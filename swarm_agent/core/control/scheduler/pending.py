@@ -14,7 +14,6 @@ from swarm_agent.core.control.scheduler import rejections
 from swarm_agent.core.control.scheduler.pipeline import PlacementRequest
 from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Reason, Task
@@ -36,9 +35,7 @@ def mark(tx: Transaction, task: Task, reasons: tuple[Reason, ...]) -> None:
 
 def mark_unallocated(tx: Transaction, task: Task, error: Exhausted) -> None:
     """Mark a task that lacks something that no node can provide: an address, a port or a network."""
-    has_code = tx.view.cluster is not None and tx.view.cluster.feature_level >= features.LEVEL_14
-    is_allocation = has_code and error.cause_code != Cause.NO_FREE_ADDRESS
-    code = rejections.ALLOCATION if is_allocation else rejections.ADDRESS
+    code = rejections.ADDRESS if error.cause_code == Cause.NO_FREE_ADDRESS else rejections.ALLOCATION
     mark(tx, task, (Reason(code=code, nodes=0, text=str(error)),))
 
 

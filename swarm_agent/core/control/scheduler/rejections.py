@@ -22,7 +22,6 @@ from swarm_agent.core.control.scheduler.feasibility import (
     wish_refusal,
 )
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
-from swarm_agent.core.control.subnets import NO_FREE_ADDRESS
 from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.spec.constraints import parse_constraint, value_of
 from swarm_agent.core.objects.stored.path_records import HOST_PATH
@@ -46,14 +45,8 @@ class Explanation(NamedTuple):
 
 
 def lacks_allocation(task: Task) -> bool:
-    """Return whether a pending task lacks a network or a published port.
-
-    Below feature level 14, such a reason is stored with the code ``ADDRESS``, and only its text differs.
-    """
-    return any(
-        one.code == ALLOCATION or (one.code == ADDRESS and not one.text.startswith(NO_FREE_ADDRESS))
-        for one in task.reasons
-    )
+    """Return whether a pending task lacks a network or a published port."""
+    return any(one.code == ALLOCATION for one in task.reasons)
 
 
 def explain(

@@ -53,7 +53,7 @@ class Overlay(Struct, frozen=True, array_like=True, omit_defaults=True):
     mtu: int = 0  # 0: that of the node network
     internal: bool = False  # tasks that are only on such networks reach nothing beyond them
     encrypted: bool = False
-    # For ``network inspect`` on workers, from feature level 4.
+    # For ``network inspect`` on workers.
     spec: NetworkCreate | None = None
     created_at: int = 0
 
@@ -78,9 +78,9 @@ class Endpoint(Struct, frozen=True, array_like=True):
     address: str
     aliases: tuple[str, ...] = ()
     ready: bool = False  # RUNNING and not being stopped
-    stack: str = ""  # from feature level 10, as in the other entries
-    starting: bool = False  # not ready yet, but used while no other task is (feature level 11)
-    service_address: str = ""  # the virtual IP from which a single replica connects (feature level 11)
+    stack: str = ""
+    starting: bool = False  # not ready yet, but used while no other task is
+    service_address: str = ""  # the virtual IP from which a single replica connects
 
 
 class VirtualIP(Struct, frozen=True, array_like=True):
@@ -122,9 +122,9 @@ class PublishedPort(Struct, frozen=True, array_like=True):
     tasks: str = "all"
     addresses: tuple[str, ...] = ()
     handover: tuple[str, ...] = ()
-    addresses6: tuple[str, ...] = ()  # feature level 11; only together with ``addresses``
+    addresses6: tuple[str, ...] = ()  # only together with ``addresses``
     allowed: tuple[str, ...] = ()  # feature level 15: subnets of the clients; empty: all
-    # With ``allowed``, this replaces both lists of addresses, which then close the port on older nodes.
+    # With ``allowed``, this replaces both lists of addresses, so the previous release closes the port.
     allowed_at: tuple[str, ...] = ()
 
 
@@ -134,9 +134,9 @@ class TaskAddress(Struct, frozen=True, array_like=True):
     networks: tuple[str, ...] = ()
     servers: tuple[str, ...] = ()  # DNS servers for names outside the swarm; empty: the host's
     attached: bool = False  # no task, but a container that belongs to no service
-    restricted: bool = False  # its stack has a policy (feature level 8)
+    restricted: bool = False  # its stack has a policy
     stack: str = ""
-    isolated: bool = False  # level 11: it counts as internal, whatever its networks are
+    isolated: bool = False  # it counts as internal, whatever its networks are
 
 
 class AddressPools(Struct, frozen=True, array_like=True):
@@ -173,7 +173,7 @@ class NetworkView(Struct, frozen=True):
     tunnel_key: bytes = b""
     proxy: ProxyView | None = None  # on proxy hosts
     services: tuple[StackService, ...] = ()
-    pools: AddressPools = AddressPools()  # from feature level 10
+    pools: AddressPools = AddressPools()
     routed: tuple[str, ...] = ()  # IPv4 subnets to which this host has routes of its own
 
 

@@ -20,7 +20,7 @@ class Cause(StrEnum):
     FINISHED = "finished"  # it exited with 0, and nothing had asked it to stop
     PULL_STALLED = "pull_stalled"
     REQUEST_REFUSED = "request_refused"  # it responded with 4xx where the previous task gave 2xx
-    JOB_TIMEOUT = "job_timeout"  # the run of its job exceeded the time limit; level 14
+    JOB_TIMEOUT = "job_timeout"  # the run of its job exceeded the time limit
     # of a task's error
     CHECK_FAILED = "check_failed"  # its last health check
     UNHEALTHY = "unhealthy"  # it was stopped for that
@@ -56,4 +56,4 @@ class UpdateCause(Part, frozen=True, kw_only=True):
     code: str = ""
     task_id: str = ""  # the task that stopped it
     detail: str = ""  # for display; empty if a user paused it or a task ended
-    route: str = ""  # the URL whose requests fail; feature level 12
+    route: str = ""  # the URL whose requests fail

@@ -1,7 +1,7 @@
 """The label with which a service ends as under Compose: when its program exits with 0 by itself. Pure.
 
 Only the node can observe why a container exited. It reports ``Cause.FINISHED``, and the leader restarts every
-task without that cause, so doubt and older nodes lead to a restart.
+task without that cause, so doubt leads to a restart.
 """
 
 from __future__ import annotations

@@ -185,11 +185,6 @@ def list_listeners(routes: Sequence[HttpRoute]) -> tuple[TaskListener, ...]:
     return tuple(dict.fromkeys(listeners[:1] + sorted(listeners)))
 
 
-def needs_level_10(labels: Mapping[str, str]) -> bool:
-    is_international = not "".join(labels.get(HOSTS_LABEL, "").split()).isascii()
-    return is_international or f"{PREFIX}log" in labels or needs_new_proxy(labels)
-
-
 def needs_new_proxy(labels: Mapping[str, str]) -> bool:
     """Whether a proxy host below feature level 10 would serve the routes wrongly."""
     own = {label for label in labels if label.startswith(PREFIX)}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -11,15 +11,6 @@ from typing import Any, NamedTuple
 class LabelValue(NamedTuple):
     parse: Callable[[str], Any]  # raises ValueError
     text: str  # the allowed values or an example, in Markdown
-
-
-class LabelLevel(NamedTuple):
-    """The feature level that a label needs (``objects.features``)."""
-
-    number: int
-    what: str = "the label {}"  # the subject of the error in a swarm below that level
-    prefixes: tuple[str, ...] = ()  # labels that begin so need it too, besides their own level
-    applies: Callable[[Mapping[str, str]], bool] = lambda _: True  # receives all labels of the service
 
 
 class LabelRule(enum.Enum):
@@ -51,20 +42,18 @@ class LabelSecrecy(enum.Enum):
 
 @dataclass(frozen=True)
 class ServiceLabel:
-    """No field has a default, so that a declaration cannot omit one."""
+    """Only ``is_new`` has a default, so that a declaration cannot omit its rule or its secrecy."""
 
     field: str  # of ``Options``, or PART.FIELD for a record that several labels fill
     value: LabelValue
-    level: LabelLevel
     rule: LabelRule | LabelRefusal
     secrecy: LabelSecrecy
     effect: str  # for docs/reference/labels.md
+    is_new: bool = False  # the previous release lacks it, so it is refused until the upgrade is complete
 
     def __post_init__(self) -> None:
-        if not (self.level and self.rule and self.secrecy and self.effect and self.value.text):
-            raise ValueError(
-                f"the label for {self.field} needs a level, a rule, its secrecy and a description"
-            )
+        if not (self.rule and self.secrecy and self.effect and self.value.text):
+            raise ValueError(f"the label for {self.field} needs a rule, its secrecy and a description")
 
 
 def one_of(*allowed: str) -> LabelValue:

@@ -29,7 +29,6 @@ from swarm_agent.core.objects.labels.declarations import (
 )
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
 from swarm_agent.core.objects.labels.label_types import (
-    LabelLevel,
     LabelRule,
     LabelSecrecy,
     ServiceLabel,
@@ -70,7 +69,6 @@ SOCKETS = ("swarm", "engine", DISCOVERY)
 SOCKET = ServiceLabel(
     "",  # not one of ``Options``
     one_of(*SOCKETS),
-    LabelLevel(8, "the discovery socket", applies=lambda labels: labels[SOCKET_LABEL] == DISCOVERY),
     LabelRule.LISTED,
     LabelSecrecy.PUBLIC,
     "Chooses where a mount of [the Docker socket](../services.md#the-docker-socket) leads.",
@@ -289,6 +287,11 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
 
 
 _NONE = Options()
+
+
+def find_new_label(labels: Mapping[str, str]) -> str:
+    """Return one of these labels that the previous release lacks; "" if there is none."""
+    return next((name for name in labels if (label := find_label(name)) and label.is_new), "")
 
 
 def find_label(name: str) -> ServiceLabel | None:

@@ -37,7 +37,7 @@ MAX_STANDBYS = 4
 GROUP_INTERVAL = 15 * SECOND
 GROUP_MAX_LOSS = 120 * SECOND
 CONSISTENCIES = ("auto", "live", "snapshot", "stop", "dump")
-LIVE_CONSISTENCIES = ("auto", "live")  # level 11: the node reads the volume while its tasks write
+LIVE_CONSISTENCIES = ("auto", "live")  # the node reads the volume while its tasks write
 DATABASES = ("postgresql", "mariadb", "mysql", "redis", "valkey", "sqlite", "none")
 _BACKENDS = ("sftp:", "rest:", "s3:", "b2:", "azure:", "gs:", "swift:", "rclone:")
 _RETENTION = re.compile(r"(last|hourly|daily|weekly|monthly|yearly)=([1-9][0-9]{0,5})")
@@ -56,9 +56,9 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     timeout: int = 3600 * SECOND  # of a backup, and so of the stop that it may need
     volumes: tuple[str, ...] = ()  # with or without the stack's prefix; empty: all
     verify: int = 7 * 24 * 3600 * SECOND  # between verifications of the newest backup; 0: only on request
-    database: str = ""  # level 11, like the next: one of DATABASES; "": the node recognizes it
+    database: str = ""  # one of DATABASES; "": the node recognizes it
     exclude: tuple[str, ...] = ()  # patterns; those that begin with a slash match from the volume's root
-    load: bool | None = None  # level 12: whether verifications load dumps by themselves; None: with a target
+    load: bool | None = None  # whether verifications load dumps by themselves; None: with a target
 
 
 class VolumePolicy(NamedTuple):
@@ -168,17 +168,6 @@ def parse_exclusions(value: str) -> tuple[str, ...]:
             raise ValueError(f"{text!r} is empty or excludes everything: write it like /cache, *.tmp")
         patterns.append("/" * ("/" in text.rstrip("/")) + "/".join(parts))
     return tuple(patterns)
-
-
-def is_live(labels: Mapping[str, str]) -> bool:
-    """Whether a service's backups have a consistency of level 11, or leave it to the default."""
-    is_backed_up = TARGET_LABEL in labels or f"{PREFIX}backup.repository" in labels
-    return is_backed_up and labels.get(f"{PREFIX}backup.consistency", "auto") in LIVE_CONSISTENCIES
-
-
-def leases_writers(labels: Mapping[str, str]) -> bool:
-    """Whether a service fails over automatically without being a strict singleton, which needs level 12."""
-    return labels.get(FAILOVER_LABEL) == "auto" and "swarm-agent.singleton" not in labels
 
 
 def build_policy(given: dict[str, Any], backup: dict[str, Any]) -> VolumePolicy:

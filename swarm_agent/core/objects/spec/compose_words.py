@@ -73,7 +73,7 @@ _DURATIONS = ("Delay", "Interval", "Monitor", "Period", "Timeout", "Window")
 
 def describe_change(change: Json, *, show_values: bool = False) -> Iterator[str]:
     """Yield a line for each changed entry of a list, and for each field that no entry stands for."""
-    entries, fields = change.get("Entries", ()), change.get("Changes") or ()  # older agents send no entries
+    entries, fields = change.get("Entries", ()), change.get("Changes") or ()
     covered = {path for entry in entries for path in entry["Fields"]}
     if any(field["Path"] == f"{_CONTAINER}Image" for field in fields):
         covered.add(f"Labels.{IMAGE_LABEL}")

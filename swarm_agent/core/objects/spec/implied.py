@@ -1,7 +1,7 @@
 """Values in a task template that Docker shows although the client left them out.
 
 Clients send back what they read. A revision id depends on whether these values are stated, so an update
-keeps the stored form wherever the meaning is unchanged. Leaders below feature level 4 do not.
+keeps the stored form wherever the meaning is unchanged.
 """
 
 from __future__ import annotations

@@ -10,11 +10,11 @@ ControlAction = Literal["stop", "start", "restart", "scale"]
 
 
 class ControlServices(Command, frozen=True):
-    """Apply an action to services, all or none of them (feature level 12).
+    """Apply an action to services, all or none of them.
 
     ``services``: full names, or short ones of ``stack``. Without any, all services of the stack are meant.
     ``replicas``: for scaling, the count of each entry of ``services``.
-    ``force`` has an effect only on a leader before 0.13.0, which deletes anonymous volumes.
+    ``force`` has an effect only on a leader of the previous release, which deletes anonymous volumes.
     """
 
     action: ControlAction

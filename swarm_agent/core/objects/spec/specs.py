@@ -287,7 +287,7 @@ class ServiceSpec(Spec, frozen=True, kw_only=True):
     rollback_config: UpdateConfig | None = None
     networks: tuple[NetworkAttachmentConfig, ...] | None = None
     endpoint_spec: EndpointSpec | None = None
-    # Feature level 12. Docker's API does not show it; read it with ``core.control.filled_values``.
+    # Docker's API does not show it; read it with ``core.control.filled_values``.
     defaulted: DefaultedValues | None = msgspec.field(default=None, name="SwarmAgentDefaults")
 
 
@@ -392,11 +392,11 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     networks: tuple[NetworkCreate, ...] = ()
     secrets: tuple[SecretSpec, ...] = ()
     configs: tuple[ConfigSpec, ...] = ()
-    # For errors, and never stored: "FILE:LINE" by "KIND NAME". Feature level 10.
+    # For errors, and never stored: "FILE:LINE" by "KIND NAME".
     origins: dict[str, str] | None = None
-    backup: StackBackup | None = None  # becomes labels, and is never stored. Feature level 11.
+    backup: StackBackup | None = None  # becomes labels, and is never stored
     env_file: str | None = None  # "read" or "missing", as stored up to 0.12.0; not used
-    standbys: StackStandbys | None = None  # becomes labels, and is never stored. Feature level 12.
+    standbys: StackStandbys | None = None  # becomes labels, and is never stored
     inputs: ProjectInputs | None = None  # feature level 15
 
 

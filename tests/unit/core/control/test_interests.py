@@ -187,7 +187,6 @@ def history(world: World) -> None:
 
 
 def wait_for_device(world):
-    world.set_node("n1", feature_level=10)
     world.make("reader", labels={"swarm-agent.devices": "/dev/x"})
     world.cluster.settle()
 

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import stopping
 from swarm_agent.core.control.orchestrator.rebalance import RebalancePolicyController
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.specs import (
@@ -27,7 +26,7 @@ from tests.lib.update_helpers import count_images, get_status, make_cluster
 
 @pytest.fixture
 def cluster():
-    return make_cluster(nodes=1, level=features.latest())
+    return make_cluster(nodes=1)
 
 
 def deploy(cluster, spec):

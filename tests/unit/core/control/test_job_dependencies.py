@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.dependencies import cycle
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import (
     STACK_LABEL,
@@ -24,7 +23,6 @@ from swarm_agent.core.objects.spec.specs import (
     UpdateConfig,
 )
 from swarm_agent.core.objects.stored.records import Service, Stack
-from tests.lib.levels import NEWEST
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import count_images, explain, get_status, make_cluster
@@ -35,8 +33,8 @@ JOB = ServiceMode(replicated_job=ReplicatedJob())
 class Shop:
     """``web`` runs version 1, after ``migrate`` has completed."""
 
-    def __init__(self, mode: ServiceMode | None = JOB, level: int = NEWEST, **web: Any) -> None:
-        self.c = make_cluster(level=level)
+    def __init__(self, mode: ServiceMode | None = JOB, **web: Any) -> None:
+        self.c = make_cluster()
         self._mode = mode
         self._web = {"replicas": 2, **web}
         self._labels = {"swarm-agent.depends-on": "migrate:completed", **self._web.pop("labels", {})}
@@ -177,17 +175,6 @@ def test_old_revision_heals(phase: str, fault: Callable[[Shop], None]) -> None:
     fault(shop)
     shop.c.advance(10)
     assert shop.images == {"web:1": 2}
-
-
-def test_old_revision_heals_below_level_6() -> None:
-    shop = Shop(level=features.LEVEL_5)
-    shop.deploy()
-    shop.end_job(TaskState.FAILED)
-    for _ in range(8):
-        crash(shop)
-        shop.c.advance(100)
-        assert shop.images == {"web:1": 2}
-    assert not any(revision.has_run for revision in shop.c.store.revisions.all())
 
 
 def test_old_revision_keeps_its_back_off() -> None:

@@ -3,7 +3,6 @@
 import pytest
 
 from swarm_agent.core.control.orchestrator import dependencies, jobs
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import validate
@@ -21,7 +20,7 @@ GLOBAL_JOB = ServiceMode(global_job=Empty())
 
 @pytest.fixture
 def cluster():
-    cluster = ModelCluster(level=features.LEVEL_14)
+    cluster = ModelCluster()
     cluster.add_node("n1")
     cluster.outcome = lambda task: TaskState.RUNNING  # every task hangs
     cluster.settle()

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.sentences import NODE_FAULT
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -11,7 +10,6 @@ from swarm_agent.core.objects.stored.conditions import SHUTTING_DOWN, NodeCondit
 from swarm_agent.core.store import Delete, Group
 from swarm_agent.diagnostics.findings import doctor
 from swarm_agent.status.slots import classify_slot, count_failures
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -36,9 +34,9 @@ def restart_engine(c, task):
     c.write(replace(task, status=status))
 
 
-def run_after_two_crashes(seconds, level=NEWEST):
+def run_after_two_crashes(seconds):
     """Return a cluster and a task that has run for ``seconds`` after two that ran for 5."""
-    c = ModelCluster(level=level)
+    c = ModelCluster()
     c.add_node("n1")
     c.add_node("n2")
     service_id = c.create(a_spec())
@@ -163,12 +161,3 @@ def test_recovered_task_does_not_excuse_its_failing_replacements():
     c.advance(25)
     (second,) = (one for one in c.tasks(task.service_id) if one.replaces == task.id)
     assert count_failures(c.store, second, c.now) == 3
-
-
-@pytest.mark.parametrize("event", EVENTS)
-def test_recovery_is_not_stored_below_level_11(event):
-    c, task = run_after_two_crashes(30, features.LEVEL_10)
-    assert count_failures(c.store, task, c.now) == 0
-    replace_by(event, c, task)
-    c.advance(2)
-    assert not any(one.recovered_at for one in c.store.tasks.all())

@@ -108,7 +108,7 @@ def test_slots_return_to_their_data_however_many_passes_that_takes(max_writes):
             a_spec(replicas, container_spec=container), labels={"swarm-agent.volume-affinity": "prefer"}
         )
 
-    cluster = build_cluster("a", level=features.LEVEL_14)
+    cluster = build_cluster("a", level=features.PREVIOUS)
     cluster.keeps_volumes, cluster.controllers.most = True, max_writes
     service_id = cluster.create(declare(4))
     cluster.settle()

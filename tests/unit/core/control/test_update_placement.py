@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator import update_placement
 from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.control.scheduler.capacity import CapacityForecast
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.normalise import normalise
@@ -197,9 +196,8 @@ def test_pending_task_of_other_service_does_not_take_freed_port() -> None:
     [("stop-first", True, "web:2"), ("start-first", True, "web:1"), ("stop-first", False, "web:1")],
 )
 @pytest.mark.parametrize("stop_s", [0, 10])
-@pytest.mark.parametrize("level", [features.LEVEL_6, features.LEVEL_14])
-def test_full_network(order: str, attached: bool, image: str, stop_s: int, level: int) -> None:
-    c = make_cluster(level=level)
+def test_full_network(order: str, attached: bool, image: str, stop_s: int) -> None:
+    c = make_cluster()
     c.stop_s = stop_s
     networks = (c.add_network("small", IPAMConfig(subnet="10.9.0.0/29")).id,)
     web = c.create(a_spec(2), networks if attached else ())
@@ -213,11 +211,8 @@ def test_full_network(order: str, attached: bool, image: str, stop_s: int, level
     assert count_images(c, web) == {image: 2}
 
 
-@pytest.mark.parametrize(
-    ("level", "code"), [(features.LEVEL_13, "address"), (features.LEVEL_14, "allocation")]
-)
-def test_update_does_not_wait_for_a_network_without_a_subnet(level, code):
-    c = make_cluster(level=level)
+def test_update_does_not_wait_for_a_network_without_a_subnet():
+    c = make_cluster()
     c.write(replace(c.store.cluster, default_addr_pool=("10.0.0.0/24",)))
     c.add_network("first")
     network = c.add_network("second")
@@ -225,7 +220,7 @@ def test_update_does_not_wait_for_a_network_without_a_subnet(level, code):
     c.advance(10)
     c.update(web, a_spec(1, "web:2"), (network.id,))
     c.advance(1)
-    assert [reason.code for task in c.tasks(web) for reason in task.reasons] == [code]
+    assert [reason.code for task in c.tasks(web) for reason in task.reasons] == ["allocation"]
     c.advance(10)
     assert (get_status(c, web).state, count_images(c, web)) == ("paused", {"web:1": 1})
     assert "network second has no subnet" in get_status(c, web).message

@@ -72,25 +72,6 @@ def test_displaced_task_runs_while_its_replacement_can_make_progress(changed, is
 
 
 @pytest.mark.parametrize(
-    ("fields", "is_held"),
-    [
-        ({}, True),
-        ({"cause": "drain"}, False),
-        ({"cause": "update"}, False),
-        ({"node_id": ""}, False),
-        ({"node_id": "n1"}, False),
-        ({"desired_state": TaskState.READY}, False),
-        ({"desired_state": TaskState.SHUTDOWN}, False),
-        ({"state": TaskState.FAILED}, False),
-    ],
-)
-def test_unmarked_task_waits_only_for_the_replacement_after_its_nodes_loss(fields, is_held):
-    new = make_task("new", **{"state": TaskState.PREPARING, "node_id": "n2", "cause": "node down"} | fields)
-    old = replace(OLD, displaced=False)
-    assert assignments.held(make_store(old, new), old) is is_held
-
-
-@pytest.mark.parametrize(
     ("is_fenced", "is_singleton", "is_kept"), [(True, True, False), (True, False, True), (False, True, True)]
 )
 def test_task_on_a_silent_node_keeps_its_traffic_until_its_lease_has_ended(is_fenced, is_singleton, is_kept):

@@ -265,7 +265,7 @@ def play(log: Log, tamper: Tamper, story: Callable[[House, Wire], Awaitable[None
         leading = asyncio.create_task(dispatcher.run())
         wire: Any = Wire(dispatcher, tamper)
         managers = (ManagerAddress("m1", "", "m1:1"),)
-        hello = Hello(NodeDescription(), "192.0.2.2", feature_level=4)
+        hello = Hello(NodeDescription(), "192.0.2.2")
         agent = SessionAgent(house, lambda: wire, lambda: managers, lambda: hello, random.Random(7), wire)
         running = asyncio.create_task(agent.run())
         await asyncio.sleep(1)

@@ -12,7 +12,6 @@ from swarm_agent.core.dispatcher import assignments
 from swarm_agent.core.dispatcher.dispatcher import FIRST_HELLO_S, Dispatcher
 from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.network.model.view_parts import ReceivedView
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.spec.specs import (
@@ -62,7 +61,6 @@ from swarm_agent.core.rpc.messages import (
 )
 from swarm_agent.core.store import ApplyResult, Delete, Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.wiring.dispatcher import DISPATCHER
-from tests.lib import next_level
 from tests.lib.optional import unwrap
 from tests.lib.told_network import told_view
 from tests.lib.virtual_loop import run
@@ -277,28 +275,6 @@ def test_large_contents_come_in_several_messages() -> None:
         messages, _ = await told(log, "n1")
         sizes = [[len(p.data) for p in m.pieces] for m in messages if isinstance(m, Contents)]
         assert sizes == [[1_000_000] * 4, [1_000_000]]
-
-    asyncio.run(main())
-
-
-def test_a_node_of_an_older_release_is_not_given_what_it_would_leave_out(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    needs_all = features.Level(("everything",), in_task=lambda _: True)
-    monkeypatch.setitem(features.LEVELS, next_level.NUMBER, needs_all)
-
-    async def main() -> None:
-        log = Log(1 << 24)
-        await with_contents(log, 10)
-        (assignments,), dispatcher = await told(log, "n1")
-        assert isinstance(assignments, Assignments)
-        assert assignments.assignments == ()
-        statuses = dispatcher._reports._statuses
-        assert {s.state for _, s in statuses.values()} == {TaskState.REJECTED}
-        assert (
-            f"needs feature level {next_level.NUMBER}, but this node's swarm-agent knows only level 1"
-            in statuses["t0"][1].err
-        )
 
     asyncio.run(main())
 

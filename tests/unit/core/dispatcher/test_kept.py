@@ -75,6 +75,7 @@ def told(*rows: AnyRecord) -> tuple[tuple[str, ...], tuple[str, ...], list[str]]
 
 GONE = node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE)
 OLD = task("old", "n1", 10, TaskState.SHUTDOWN)
+DISPLACED = msgspec.structs.replace(OLD, displaced=True)
 
 
 @pytest.mark.parametrize("state", [TaskState.PENDING, TaskState.ASSIGNED, TaskState.STARTING])
@@ -125,10 +126,8 @@ def test_news_of_a_node_that_matter_to_the_network() -> None:
 BACK = node("n1", 1)
 
 
-def following(
-    state: TaskState, cause: str = "node down", where: str = "n2", desired: TaskState = TaskState.RUNNING
-) -> Task:
-    return msgspec.structs.replace(task("new", where, 11, desired, state), cause=cause)
+def following(state: TaskState) -> Task:
+    return task("new", "n2", 11, TaskState.RUNNING, state)
 
 
 def store_of(*rows: AnyRecord) -> Store:
@@ -148,35 +147,29 @@ def store_of(*rows: AnyRecord) -> Store:
     [
         ((BACK, following(TaskState.PREPARING)), True),
         ((BACK, following(TaskState.RUNNING)), False),  # nobody needs the old one any more
-        ((BACK, following(TaskState.REJECTED)), False),
-        ((BACK, following(TaskState.PREPARING, "update")), False),  # which goes by its own order
-        ((BACK, following(TaskState.PENDING, where="")), False),  # it may wait for what the old one holds
-        ((BACK, following(TaskState.PREPARING, where="n1")), False),
-        (
-            (BACK, following(TaskState.READY, desired=TaskState.READY)),
-            False,
-        ),  # it waits for the old one's end
-        ((BACK, following(TaskState.PREPARING, desired=TaskState.REMOVE)), False),
         ((BACK,), False),
         ((GONE, following(TaskState.PREPARING)), False),
     ],
 )
 def test_the_old_one_runs_on_until_the_new_one_does(rows: tuple[AnyRecord, ...], *, runs_on: bool) -> None:
-    store = store_of(node("n2", 2), OLD, *rows)
-    assert assignments.held(store, OLD) is runs_on
-    assert assignments.told(store, OLD).desired_state == (
+    store = store_of(node("n2", 2), DISPLACED, *rows)
+    assert assignments.held(store, DISPLACED) is runs_on
+    assert not assignments.held(store, OLD)
+    assert assignments.told(store, DISPLACED).desired_state == (
         TaskState.RUNNING if runs_on else TaskState.SHUTDOWN
     )
     if runs_on:
-        assert told(node("n2", 2), OLD, *rows)[0] == ("10.240.4.10",)
+        assert told(node("n2", 2), DISPLACED, *rows)[0] == ("10.240.4.10",)
 
 
 def test_of_a_singleton_there_is_never_a_second(monkeypatch: pytest.MonkeyPatch) -> None:
-    store = store_of(node("n2", 2), OLD, BACK, following(TaskState.PREPARING))
+    store = store_of(node("n2", 2), DISPLACED, BACK, following(TaskState.PREPARING))
     monkeypatch.setattr(assignments, "_singleton", lambda store, task: True)
-    assert not assignments.held(store, OLD)
+    assert not assignments.held(store, DISPLACED)
 
 
 def test_a_node_that_is_drained_stops_it() -> None:
     drained = msgspec.structs.replace(BACK, spec=NodeSpec(availability="drain"))
-    assert not assignments.held(store_of(node("n2", 2), OLD, drained, following(TaskState.PREPARING)), OLD)
+    assert not assignments.held(
+        store_of(node("n2", 2), DISPLACED, drained, following(TaskState.PREPARING)), DISPLACED
+    )

@@ -21,7 +21,6 @@ from swarm_agent.core.objects.stored.records import NodeDescription
 from swarm_agent.core.rpc.messages import Beat, Heard, Hello, UsageReport, Welcome
 from swarm_agent.core.store import Store
 from swarm_agent.wiring.dispatcher import DISPATCHER
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.virtual_loop import run
 from tests.unit.core.dispatcher.test_dispatcher import Log, ids
@@ -31,8 +30,8 @@ from tests.unit.core.dispatcher.test_silence import beating
 HELLO = Hello(NodeDescription(), "")
 
 
-def build_cluster(nodes, level=NEWEST):
-    cluster = ModelCluster(level=level)
+def build_cluster(nodes):
+    cluster = ModelCluster()
     for number in range(nodes):
         cluster.add_node(f"n{number}")
     return cluster
@@ -56,17 +55,16 @@ async def cancel(tasks):
 
 
 @pytest.mark.parametrize(
-    ("nodes", "level", "period", "expected"),
+    ("nodes", "period", "expected"),
     [
-        (100, 5, 1, (1, 0)),
-        (401, 4, 5, (5, 0)),
-        (101, 5, 5, (10, 8)),
-        (101, 5, 300, (300, 8)),
-        (401, 5, 5, (20, 25)),
+        (100, 1, (1, 0)),
+        (101, 5, (10, 8)),
+        (101, 300, (300, 8)),
+        (401, 5, (20, 25)),
     ],
 )
-def test_timing_follows_the_size(nodes, level, period, expected):
-    cluster = build_cluster(nodes, level)
+def test_timing_follows_the_size(nodes, period, expected):
+    cluster = build_cluster(nodes)
     spec = ClusterSpec(dispatcher=DispatcherConfig(heartbeat_period=period * 10**9))
     cluster.write(replace(cluster.store.cluster, spec=spec))
     assert compute_timing(cluster.store) == expected
@@ -136,18 +134,17 @@ def test_growth_reopens_sessions_gradually():
 
 
 @pytest.mark.parametrize(
-    ("rpc_addr", "resumes", "error", "earliest", "latest"),
+    ("rpc_addr", "error", "earliest", "latest"),
     [
-        ("", False, "No route to host", 20, 32),
-        ("", True, "No route to host", 7.6, 8.6),
-        ("", True, "Connection refused", 4, 7.6),
-        ("own", True, "Connection refused", 0, 0.1),
+        ("", "No route to host", 7.6, 8.6),
+        ("", "Connection refused", 4, 7.6),
+        ("own", "Connection refused", 0, 0.1),
     ],
 )
-def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, error, earliest, latest):
+def test_only_workers_stagger_their_reconnects(rpc_addr, error, earliest, latest):
     async def measure(seed):
         clock, attempts = asyncio.get_running_loop().time, {}
-        messages = [Welcome("s", 20 * 10**9, reconnect_s=25, resumes=resumes)]
+        messages = [Welcome("s", 20 * 10**9, reconnect_s=25, restarts=True)]
 
         async def read():
             if not messages:
@@ -176,7 +173,7 @@ def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, error, earlies
 @pytest.mark.parametrize(("reconnect_s", "expected"), [(0, 1), (8, 1), (25, 3)])
 def test_handshake_timeout_is_longer_only_with_the_next_leader(reconnect_s, expected):
     async def main():
-        messages, factors = [Welcome("s", 20 * 10**9, reconnect_s=reconnect_s, resumes=True)], {}
+        messages, factors = [Welcome("s", 20 * 10**9, reconnect_s=reconnect_s, restarts=True)], {}
 
         async def read():
             if not messages:
@@ -205,7 +202,7 @@ def test_usage_waits_only_for_a_near_heartbeat(period_s, sent_at):
     async def main():
         clock, written = asyncio.get_running_loop().time, []
         messages = asyncio.Queue()
-        messages.put_nowait(Welcome("s", period_s * 10**9, usage=True))
+        messages.put_nowait(Welcome("s", period_s * 10**9, restarts=True))
 
         async def write(message):
             written.append((type(message), round(clock(), 1)))

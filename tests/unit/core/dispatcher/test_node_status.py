@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.core.dispatcher import node_status
 from swarm_agent.core.dispatcher.session_timing import compute_timing
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.conditions import DUPLICATE_IDENTITY, NodeCondition
@@ -13,27 +14,14 @@ from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.records import NodeDescription, NodeStatus
 from tests.lib.direct_log import DirectLog, make_node
 
-DETAILS = {
-    "volume_details": ({}, 4),
-    "volume_tools": (("rsync",), 5),
-    "volume_port": (7948, 5),
-    "unlimited_logs": (True, 11),
-    "unchanged_files": ({"v": True}, 12),
-    "pool": (PoolState(), 13),
-    "network_mounts": ({"/mnt": True}, 15),
-    "unwritten_data": ({"v": "empty"}, 15),
-    "tunnel_peers": ((2,), 15),
-}
 
-
-@pytest.mark.parametrize("level", [1, *range(4, 16)])
+@pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
 def test_only_fields_that_every_manager_can_read_are_stored(level):
-    store, node = DirectLog(level=level).store, make_node()
-    reported = NodeDescription(**{field: value for field, (value, _) in DETAILS.items()})
-    known = {field: value for field, (value, first) in DETAILS.items() if level >= first}
-    assert node_status.with_description(store, reported, node).description == NodeDescription(**known)
-    assert node_status.with_pause(store, 1.5, node).status.pause == (1_500_000_000 if level >= 4 else 0)
-    assert bool(node_status.mark_silent(store, node).status.message_code) is (level >= 11)
+    reported = NodeDescription(
+        pool=PoolState(), network_mounts={"/mnt": True}, unwritten_data={"v": "empty"}, tunnel_peers=(2,)
+    )
+    stored = node_status.with_description(DirectLog(level=level).store, reported, make_node()).description
+    assert stored == (reported if level == features.CURRENT else NodeDescription(pool=PoolState()))
 
 
 @pytest.mark.parametrize(
@@ -55,7 +43,7 @@ def test_node_neither_sets_nor_clears_a_condition_of_the_leader():
     node = make_node(description=marked)
     assert node_status.with_description(store, marked, make_node()).conditions == ()
     assert node_status.with_description(store, NodeDescription(), node) == node
-    (changed,) = node_status.with_condition(store, DUPLICATE_IDENTITY, "new", node).conditions
+    (changed,) = node_status.with_condition(DUPLICATE_IDENTITY, "new", node).conditions
     assert (changed.message, changed.since) == ("new", 5)
 
 

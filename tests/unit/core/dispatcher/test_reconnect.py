@@ -37,7 +37,7 @@ class Call:
     async def read(self) -> object:
         if self._net.welcomed < 0:
             self._net.welcomed = asyncio.get_running_loop().time()
-            return Welcome("s", 5 * 10**9)
+            return Welcome("s", 5 * 10**9, restarts=True)
         await asyncio.Event().wait()
         return None
 
@@ -160,7 +160,7 @@ def test_slow_session_is_kept_while_messages_arrive(monkeypatch, factor, kept):
     async def read(call):
         if isinstance(net.said[-1], Hello) and not hasattr(call, "opened"):
             call.opened = True
-            return Welcome("s", 5 * 10**9, answers=True, slowness=factor)
+            return Welcome("s", 5 * 10**9, restarts=True, slowness=factor)
         await asyncio.sleep(1)
         return Trust(b"", b"")
 

@@ -14,6 +14,7 @@ from swarm_agent.core.objects.spec.specs import ClusterSpec
 from swarm_agent.core.objects.stored.records import Cluster, JoinTokens, NodeDescription, RootCA
 from swarm_agent.core.rpc.messages import Hello, Networks
 from swarm_agent.wiring.dispatcher import DISPATCHER
+from tests.lib.levels import NEWEST
 from tests.lib.told_network import ToldNode
 from tests.lib.whole_view import WholeView
 from tests.unit.core.dispatcher.test_deltas import a_cluster, a_task, play, runs
@@ -94,11 +95,10 @@ def test_view_is_not_resumed_after_an_undecodable_entry():
     assert view.resume() == {}
 
 
-@pytest.mark.parametrize(("level", "whole"), [(8, [True, True]), (9, [True, False])])
-def test_session_resumes_from_feature_level_9(level, whole):
+def test_session_resumes_its_network_view():
     log, messages = a_cluster(), []
     root, tokens = RootCA(cert=b"", key=b"", digest=""), JoinTokens(worker="", manager="")
-    log.write(Cluster(id="c", spec=ClusterSpec(), root_ca=root, join_tokens=tokens, feature_level=level))
+    log.write(Cluster(id="c", spec=ClusterSpec(), root_ca=root, join_tokens=tokens, feature_level=NEWEST))
 
     def record(message):
         if isinstance(message, Networks):
@@ -115,4 +115,4 @@ def test_session_resumes_from_feature_level_9(level, whole):
         assert house.heard[-2:] == [("network", ("t1",)), ("tasks", ("t2",))]
 
     play(log, record, story)
-    assert [message.whole for message in messages] == whole
+    assert [message.whole for message in messages] == [True, False]

@@ -6,13 +6,15 @@ import asyncio
 import contextlib
 import functools
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.dispatcher.dispatcher import Dispatcher
 from swarm_agent.core.dispatcher.identities import HostKey, identify_host
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
-from swarm_agent.core.objects.errors import AlreadyExists, SwarmError, Unavailable
+from swarm_agent.core.objects.errors import AlreadyExists, ReleaseTooOld, SwarmError, Unavailable
 from swarm_agent.core.objects.spec.specs import NodeSpec, TaskTemplate
 from swarm_agent.core.objects.stored.conditions import DUPLICATE_IDENTITY, NodeCondition
 from swarm_agent.core.objects.stored.records import (
@@ -39,6 +41,7 @@ from swarm_agent.core.rpc.messages import (
     Trust,
     Welcome,
 )
+from swarm_agent.diagnostics.findings import down_nodes
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.lib.direct_log import DirectLog, make_node, make_task
 from tests.lib.virtual_loop import run
@@ -139,20 +142,57 @@ def in_virtual_time(test):
 @in_virtual_time
 async def test_hello_registers_the_addresses_that_the_role_allows(role, data_addr, expected):
     leader = await Leader(make_node(role=role)).start()
-    await leader.connect(Hello(NodeDescription(hostname="a"), data_addr, "m:1", "r:1", feature_level=9))
+    await leader.connect(Hello(NodeDescription(hostname="a"), data_addr, "m:1", "r:1", feature_level=14))
     node = leader.node
     assert (node.data_addr, node.manager_addr, node.rpc_addr) == expected
     assert (node.status.state, node.description.hostname) == (NodeState.READY, "a")
-    assert leader.dispatcher.levels() == {"n1": node.feature_level} == {"n1": 9}
+    assert leader.dispatcher.levels() == {"n1": node.feature_level} == {"n1": 14}
 
 
-@pytest.mark.parametrize("level", [1, *range(4, 15)])
 @in_virtual_time
-async def test_welcome_offers_what_the_feature_level_allows(level):
-    leader = await Leader(make_node(), level=level).start()
-    agent = await leader.connect(replace(FIRST, feature_level=level))
-    offers = {"checks": level >= 7, "resumes": level >= 9, "restarts": level >= 14, "slowness": level >= 5}
-    assert agent.received[0] == Welcome("id", 5 * SECOND, answers=True, pauses=True, usage=True, **offers)
+async def test_welcome_has_the_offers_that_the_previous_release_needs():
+    leader = await Leader(make_node()).start()
+    sent = msgspec.to_builtins((await leader.connect()).received[0])
+    assert all(
+        sent[one] for one in ("answers", "pauses", "usage", "slowness", "checks", "resumes", "restarts")
+    )
+
+
+def build_hello(level, version):
+    return replace(FIRST, description=NodeDescription(agent_version=version), feature_level=level)
+
+
+@pytest.mark.parametrize(("level", "version"), [(3, "0.1.0"), (11, "0.9.0+abc"), (13, "0.11.0+abc")])
+@in_virtual_time
+async def test_old_release_is_refused_and_goes_down_with_the_remedy(level, version):
+    leader = await Leader(make_node(feature_level=14), make_task()).start()
+    for _ in range(20):
+        agent = await leader.connect(build_hello(level, version))
+        assert (type(agent.error), agent.received) == (ReleaseTooOld, [])
+        await asyncio.sleep(1)
+    assert leader.node.status.is_silent, "its containers may still run"
+    assert features.is_too_old(leader.node)
+    for message in (str(agent.error), down_nodes.build_finding(leader.store, leader.node, "n1", 0).do):
+        assert f"runs swarm-agent {version.partition('+')[0]}" in message
+        assert "swarm.cluster.upgrade" in message
+    await leader.connect()
+    assert (leader.node.status.state, features.is_too_old(leader.node)) == (NodeState.READY, False)
+
+
+@in_virtual_time
+async def test_old_copy_of_a_connected_host_changes_nothing():
+    leader = await Leader(make_node()).start()
+    await leader.connect()
+    before = leader.node
+    assert isinstance((await leader.connect(build_hello(13, "0.11.0"))).error, ReleaseTooOld)
+    assert leader.node == before
+
+
+@in_virtual_time
+async def test_pinned_worker_has_the_level_of_its_release():
+    leader = await Leader(make_node()).start()
+    assert (await leader.connect(build_hello(12, "0.12.0+abc"))).error is None
+    assert leader.dispatcher.levels() == {"n1": leader.node.feature_level} == {"n1": 14}
 
 
 @in_virtual_time
@@ -205,23 +245,15 @@ async def test_node_receives_each_change_of_its_spec_its_role_the_managers_and_t
     assert await list_kinds_after(replace(leader.store.cluster, subnet_size=20)) == []
 
 
-@pytest.mark.parametrize(
-    ("field", "value", "level"),
-    [
-        ("volume_details", {}, 4),
-        ("volume_tools", ("a",), 5),
-        ("unlimited_logs", True, 11),
-        ("unchanged_files", {"v": True}, 12),
-    ],
-)
+@pytest.mark.parametrize(("field", "value"), [("network_mounts", {"/a": True}), ("tunnel_peers", (2,))])
 @in_virtual_time
-async def test_description_is_completed_when_the_feature_level_rises(field, value, level):
-    leader = await Leader(make_node(), level=1 if level == 4 else level - 1).start()
+async def test_description_is_completed_when_the_feature_level_rises(field, value):
+    leader = await Leader(make_node(), level=features.PREVIOUS).start()
     agent = await leader.connect()
     agent.send(Described(NodeDescription(hostname="b", **{field: value})))
     await asyncio.sleep(1.5)
     assert leader.node.description == NodeDescription(hostname="b")
-    leader.put(replace(leader.store.cluster, feature_level=level))
+    leader.put(replace(leader.store.cluster, feature_level=features.CURRENT))
     await asyncio.sleep(1.5)
     assert getattr(leader.node.description, field) == value
 
@@ -236,17 +268,16 @@ async def test_description_is_completed_when_the_feature_level_rises(field, valu
         (TaskState.PENDING, TaskState.PENDING, False),
     ],
 )
-@pytest.mark.parametrize("level", [10, 11])
 @in_virtual_time
-async def test_status_only_advances_and_survives_a_failed_write(stored, reported, is_written, level):
-    leader = await Leader(make_node(), make_task(state=stored), level=level).start()
+async def test_status_only_advances_and_survives_a_failed_write(stored, reported, is_written):
+    leader = await Leader(make_node(), make_task(state=stored)).start()
     agent = await leader.connect()
     leader.error = Unavailable("no quorum")
     agent.send(Statuses((("t1", TaskStatus(state=reported, message="new", message_code="code")),)))
     await asyncio.sleep(0.2)
     leader.error = None
     await asyncio.sleep(0.2)
-    written = TaskStatus(state=reported, message="new", message_code="code" if level >= 11 else "")
+    written = TaskStatus(state=reported, message="new", message_code="code")
     assert leader.store.tasks.get("t1").status == (written if is_written else TaskStatus(state=stored))
 
 

@@ -36,7 +36,7 @@ def build(*states, names="compose", vip=True, desired=RUNNING, is_client=False):
         for n, state in enumerate(states)
     ]
     return build_store(
-        revision, replace(service, spec=spec), *tasks, level=11, client=None if is_client else "shop_web"
+        revision, replace(service, spec=spec), *tasks, client=None if is_client else "shop_web"
     )
 
 
@@ -77,7 +77,7 @@ def test_single_replica_has_its_services_address(resolve, states, names, sources
 
 
 def test_names_with_dots_resolve(resolve):  # noqa: F811
-    store = build_store(*build_service("shop_wazuh.manager", 3, ["own"]), level=11)
+    store = build_store(*build_service("shop_wazuh.manager", 3, ["own"]))
     for name in ("wazuh.manager", "shop_wazuh.manager", "wazuh.manager.own"):
         assert resolve(store, name) == [VIP]
         assert resolve(store, f"tasks.{name}") == [FIRST]

@@ -13,11 +13,9 @@ from swarm_agent.core.network.model.contract import NetworkView, PublishedPort
 from swarm_agent.core.network.model.flows import TrackedFlow, match_stale_ports
 from swarm_agent.core.network.model.plan import Left, Plan, plan
 from swarm_agent.core.network.state_files import StateFiles
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.handover import LABEL
 from swarm_agent.core.objects.labels.options import options
-from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import PortHandover
 
 KEY = ("tcp", 80)
@@ -46,10 +44,6 @@ def host(tmp_path):
 def test_invalid_label_is_rejected(value):
     with pytest.raises(InvalidSpec, match="list of node ids"):
         options({LABEL: value})
-
-
-def test_label_needs_level_5():
-    assert features.above(4, ServiceSpec(labels={LABEL: "all"})) == (5, f"the label {LABEL}")
 
 
 @pytest.mark.parametrize(("node", "serves"), [("none", False), ("n2", False), ("n1", True), ("all", True)])

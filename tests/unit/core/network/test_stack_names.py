@@ -63,14 +63,14 @@ def build_service(name, number, networks, *, vip=True, running=True, hostname=No
         )
 
 
-def build_store(*rows, level=NEWEST, client="shop_web", order=("edge", "own")):
+def build_store(*rows, client="shop_web", order=("edge", "own")):
     """The client is on both networks, and stack bank has a db on the shared one."""
     cluster = records.Cluster(
         id="c",
         spec=specs.ClusterSpec(),
         root_ca=records.RootCA(cert=b"", key=b"", digest=""),
         join_tokens=records.JoinTokens(worker="", manager=""),
-        feature_level=level,
+        feature_level=NEWEST,
     )
     networks = [
         records.Network(
@@ -145,10 +145,6 @@ def test_other_clients_see_all_services_of_the_first_network(resolve):
 
 def test_name_that_the_stack_lacks_resolves_on_the_shared_network(resolve):
     assert resolve(build_store(), "db") == ["10.0.1.9"]
-
-
-def test_names_change_only_with_the_feature_level(resolve):
-    assert resolve(build_store(*build_service("shop_db", 3, ["own"]), level=9), "db") == ["10.0.1.9"]
 
 
 def test_task_has_its_stack_before_the_view_lists_it():

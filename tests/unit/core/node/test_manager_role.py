@@ -17,6 +17,7 @@ from swarm_agent.core.node.context import NodeContext
 from swarm_agent.core.node.lifecycle import Action, Conditions, Event, State
 from swarm_agent.core.node.manager_role import ManagerRole
 from swarm_agent.core.node.runner import LifecycleRunner
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.raft.errors import LogCorrupt
@@ -121,7 +122,8 @@ class Host:
         node_files: Any = self.node_files
         room: Any = self.room
         anything: Any = SimpleNamespace(
-            level=3,
+            level=features.CURRENT,
+            feature_level=None,
             rpc_port=0,
             write_state=write_inline,
             raft_port=0,

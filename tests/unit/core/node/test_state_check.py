@@ -24,6 +24,7 @@ from devtools.released import (
     LATEST,
     WITH_EVERY_KIND,
 )
+from swarm_agent import daemon
 from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.manager.backup import unseal
 from swarm_agent.core.node import state_check
@@ -139,10 +140,22 @@ def test_damaged_log_fails(tmp_path):
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_configuration_is_read(release):
     config = parse_config(Path("agent.toml"), load_fixture(release)["agent.toml"])
-    assert (config.join_port, config.level) == (2400, 1)
+    assert (config.join_port, config.feature_level) == (2400, 1)
 
 
 def test_former_key_warns_and_must_agree(caplog):
     with pytest.raises(InvalidSpec, match="remove front_door_port"):
         parse_config(Path("agent.toml"), "front_door_port = 1\njoin_port = 2")
     assert "front_door_port is deprecated, use join_port" in caplog.text
+
+
+@pytest.mark.parametrize("arguments", [[], ["--check-state"]])
+def test_manager_with_a_low_pin_stops_before_any_change(tmp_path, monkeypatch, arguments):
+    install(tmp_path / "state", load_fixture(FORMAT_1)["hosts"]["m1"])
+    (tmp_path / "agent.toml").write_text(f'state_dir = "{tmp_path}/state"\nfeature_level = 13\n')
+    before = read_files(tmp_path)
+    monkeypatch.setattr("sys.argv", ["swarm-agent", "--config", str(tmp_path / "agent.toml"), *arguments])
+    monkeypatch.setattr(daemon, "notify", lambda _: pytest.fail("the daemon starts"))
+    with pytest.raises(SystemExit, match=r"feature_level in agent.toml is 13.*swarm\.cluster\.upgrade"):
+        daemon.main()
+    assert read_files(tmp_path) == before

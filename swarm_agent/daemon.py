@@ -204,7 +204,7 @@ def main() -> None:
     arguments = parser.parse_args()
     path = arguments.config or DEFAULT_PATH
     try:
-        text = read_config(path, must_exist=arguments.config is not None)
+        text = read_config(path, STORED_FORMS.recode_config, must_exist=arguments.config is not None)
         config = parse_config(path, text, STORED_FORMS.convert_config)
         _check_pin(config)
         if arguments.check_state:

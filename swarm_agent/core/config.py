@@ -274,10 +274,10 @@ def check_devices(config: AgentConfig) -> None:
             )
 
 
-def read_config(path: Path, *, must_exist: bool) -> str:
-    """The file's text; "" if it is missing and need not exist."""
+def read_config(path: Path, recode: Callable[[bytes], bytes], *, must_exist: bool) -> str:
+    """The file's text; "" if it is missing and need not exist. ``recode`` converts its bytes to UTF-8."""
     try:
-        return decode_text(path.read_bytes())
+        return decode_text(recode(path.read_bytes()))
     except FileNotFoundError as err:
         if must_exist:
             raise InvalidSpec(f"{path}: no such file") from err

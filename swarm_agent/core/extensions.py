@@ -28,11 +28,12 @@ CreateNodePart = Callable[["LocalMember"], NodePart]
 
 
 class StoredForms(NamedTuple):
-    """Reads what any release has stored on a node. The functions return a document with its present keys."""
+    """Reads what any release has stored on a node. The functions return a document in its present form."""
 
     state: StateReader
     convert_config: Callable[[Mapping[str, Any]], dict[str, Any]]
     convert_membership: Callable[[Mapping[str, Any]], dict[str, Any]]
+    recode_config: Callable[[bytes], bytes]
 
 
 @dataclass(frozen=True, kw_only=True)

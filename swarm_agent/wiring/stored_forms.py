@@ -6,4 +6,4 @@ from swarm_agent.core.extensions import StoredForms
 from swarm_agent.core.migrations import files
 from swarm_agent.core.migrations.replay import AnyReleaseReader
 
-STORED_FORMS = StoredForms(AnyReleaseReader(), files.convert_config, files.rename_keys)
+STORED_FORMS = StoredForms(AnyReleaseReader(), files.convert_config, files.rename_keys, files.recode_config)

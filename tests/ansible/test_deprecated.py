@@ -1,11 +1,8 @@
 """Playbooks written for earlier releases keep working."""
 
-from types import SimpleNamespace
-
 import pytest
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
-from ansible_collections.swarm.cluster.plugins.modules import swarm_host_info
 
 from tests.ansible.in_process import Modules
 from tests.ansible.test_playbooks import COLLECTION
@@ -76,14 +73,6 @@ def test_old_options_equal_the_new_ones_and_warn(run_services):
 def test_conflicting_placement_options_are_rejected(run_services):
     (result,) = run_services(WEB | {"constraints": [], "placement": {"constraints": ["node.id==a"]}})
     assert "set only one of them" in result["msg"]
-
-
-def test_host_info_reports_missing_packages():
-    warnings = []
-    params = {"commands": [], "packages": {"sh": "dash", "no-such-command": "its-package"}}
-    module = SimpleNamespace(params=params, warn=warnings.append)
-    assert swarm_host_info.find_missing(module) == ["its-package"]
-    assert warnings == ["swarm_host_info: option packages is deprecated; use commands"]
 
 
 @pytest.mark.parametrize(("inventory", "port"), [({}, 2377), ({"swarm_agent_front_door_port": 2400}, 2400)])

@@ -382,3 +382,12 @@ def test_autoscaled_service_keeps_its_live_count(live, stated, mode, is_changed)
     before = {"Labels": labels, "Mode": {"Replicated": {"Replicas": live}}}
     changed = _compare.difference(before, wanted(replicas=stated))
     assert bool(_service.without_live_count(before, changed)) == is_changed
+
+
+def test_env_file_must_be_utf_8(tmp_path):
+    path = tmp_path / "a.env"
+    path.write_text("A=é\r\n", encoding="utf-8-sig")
+    assert wanted(env_files=[str(path)])[0].value == ["A=é"]
+    path.write_text("A=1", encoding="utf-16-le")
+    with pytest.raises(Invalid, match=r"a\.env.*save the file as UTF-8"):
+        wanted(env_files=[str(path)])

@@ -10,7 +10,7 @@ def parse_config(path, text):
 
 
 def load_config(path, *, must_exist):
-    return parse_config(path, config.read_config(path, must_exist=must_exist))
+    return parse_config(path, config.read_config(path, STORED_FORMS.recode_config, must_exist=must_exist))
 
 
 def load_membership(directory):

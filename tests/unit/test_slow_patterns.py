@@ -3,8 +3,8 @@
 import pytest
 
 from swarm_agent.cli.terminal import break_lines
-from swarm_agent.core.objects.backup_credentials import parse_variables
 from swarm_agent.data.backups.methods.exclusions import PathExclusion, compile_test
+from swarm_agent.data.backups.repository.stored_credentials import parse_variables
 from swarm_agent.images.builds.context import compute_context_digest
 from swarm_agent.images.builds.dockerfile import list_used_images
 

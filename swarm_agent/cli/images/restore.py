@@ -29,20 +29,20 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
     """Yield the repository of the swarm's state. restic keeps its cache below ``scratch``."""
     import tempfile  # noqa: PLC0415 - like the others, it would slow down every command
 
-    from swarm_agent.core.objects import backup_credentials  # noqa: PLC0415
     from swarm_agent.core.objects.labels import volume_options  # noqa: PLC0415
+    from swarm_agent.data.backups.repository import stored_credentials  # noqa: PLC0415
     from swarm_agent.data.backups.repository.restic import ResticRepository  # noqa: PLC0415
 
     subject = "--repository"
     try:
         base = volume_options.parse_repository(arguments.repository)
         subject = arguments.password_file
-        password = backup_credentials.parse_password(read_file(subject, MAX_CONTENT_BYTES))
+        password = stored_credentials.parse_password(read_file(subject, MAX_CONTENT_BYTES))
         subject = arguments.env_file
         data = read_file(subject, MAX_CONTENT_BYTES) if subject else b""
         variables, literal = (
-            backup_credentials.parse_variables(data),
-            backup_credentials.parse_literally(data),
+            stored_credentials.parse_variables(data),
+            stored_credentials.parse_literally(data),
         )
     except (OSError, ValueError) as err:
         raise Failed(f"{subject}: {err}") from err

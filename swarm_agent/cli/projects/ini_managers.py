@@ -35,10 +35,7 @@ _SUFFIXES = ("", ".yml", ".yaml", ".json")
 def list_managers(name: str) -> tuple[str, ...]:
     """Return the URLs of the managers, in their order. Raises Failed."""
     try:
-        text = read_small_file(name, errors="replace")  # Ansible accepts comments in any encoding
-        if "\0" in text:
-            raise Failed(f"cannot read {name}: it is not UTF-8")
-        inventory = IniInventory(text, name)
+        inventory = IniInventory(read_small_file(name), name)
         group = _choose_group(inventory, name)
         states = _read_variable(inventory, Path(name).parent, _STATE, InventoryValue("present", ""))
         hosts = [host for host in inventory.list_hosts(group) if states[host].text not in ("absent", "lost")]

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed
+from swarm_agent.core.objects.text_files import decode_text
 
 if TYPE_CHECKING:
     from swarm_agent.images.builds.own_files import OwnFiles
@@ -56,17 +57,17 @@ def check_stack(name: object, subject: str) -> str:
     return name
 
 
-def read_small_file(name: str, errors: str = "strict") -> str:
+def read_small_file(name: str) -> str:
     """Raises Failed, also for a link to a device or a pipe, which would never end."""
     path = Path(name)
     try:
         if path.stat().st_size > _MAX_BYTES or not path.is_file():
             raise Failed(f"{name} is not a regular file of at most 1 MiB")
-        return path.read_text(encoding="utf-8-sig", errors=errors)
+        return decode_text(path.read_bytes())
     except OSError as err:
         raise Failed(f"cannot read {name}: {err.strerror}") from err
-    except UnicodeError:
-        raise Failed(f"cannot read {name}: it is not UTF-8") from None
+    except UnicodeError as err:
+        raise Failed(f"cannot read {name}: {err}") from err
 
 
 def read_project() -> ProjectFile:

@@ -247,7 +247,7 @@ def _environment(
     own = {k.decode(errors="replace"): v.decode(errors="replace") for k, v in os.environb.items()}
     for name in arguments.env_file or [folder / ".env"]:
         try:
-            text = decode_text(read_file(name, MAX_PROJECT_FILE_BYTES), keep_crlf=True)
+            text = decode_text(read_file(name, MAX_PROJECT_FILE_BYTES))
             values = parse_env_file(
                 text,
                 str(name),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import logging
 import os
 from collections.abc import Mapping
@@ -17,6 +18,12 @@ _VARIABLES: dict[str, tuple[str, dict[str, object]]] = {
     "SWARM_AGENT_TASK_SOCKET": ("task_socket", {"swarm": "swarm", "engine": "engine"}),
     "SWARM_AGENT_FOLLOW_ADDRESS": ("follow_address", {"true": True, "false": False}),
 }
+
+
+def recode_config(data: bytes) -> bytes:
+    """Return agent.toml as UTF-8, which up to 0.12 could also be UTF-16. Raises UnicodeError."""
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16").encode() if is_wide else data
 
 
 def rename_keys(document: Mapping[str, Any]) -> dict[str, Any]:

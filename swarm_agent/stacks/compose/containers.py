@@ -109,7 +109,7 @@ def _env_file(
     reading, variables = item.reading, item.reading.sources.environment
     try:
         if (path, form) not in reading.env_files:
-            text = reading.text(path, item.place, required=required is not False, keep_crlf=form != "raw")
+            text = reading.text(path, item.place, required=required is not False)
             if text is None:
                 return {}
             reading.env_files[path, form] = SharedEnvFile(text)

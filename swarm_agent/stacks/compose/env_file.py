@@ -19,7 +19,6 @@ from swarm_agent.stacks.compose.nodes import ComposeError, Place
 _BLANK = r"[ \t\v\f\r\x85\xa0]"
 _GAP = re.compile(r"(?:\s++|#[^\n]*+)*+")
 _NAME = re.compile(rf"(?:export{_BLANK}+)?([^\s=:#'\"]++)[^\S\n]*+(?:([=:]){_BLANK}*+|(?=\n)|\Z)")
-_PLAIN_NAME = re.compile(_NAME.pattern.replace(_BLANK, r"[ \t]"))
 _STRICT_NAME = re.compile(r"[\w.\[\]-]+")
 # Unlike Python, Go does not count \x1c to \x1f as white space.
 _SPACES = " \t\v\f\r\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
@@ -27,7 +26,8 @@ _REFERENCE = re.compile(r"\$\{?([_a-zA-Z][_a-zA-Z0-9]*)")
 _ESCAPE = re.compile(r'\\([abfnrtv$"\\]|0[0-9]{0,3})')
 _ESCAPES = {**dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)), "$": "$$"}
 _QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]++|\\.)*+){quote}", re.DOTALL) for quote in "'\""}
-_QUOTED_LITERALLY = _QUOTED | {"'": re.compile(r"'([^']*+)'")}
+_VALUE_END = re.compile(r"[^\S\n]*+(?:#|$)", re.MULTILINE)
+_ESCAPED_LAST_QUOTE = re.compile(rf"\\'{_VALUE_END.pattern}", re.MULTILINE)
 
 _Selection = tuple[tuple[str, str], ...]
 
@@ -100,7 +100,7 @@ def parse_env_file(
     budget.charge_copy(Place(file, 1), len(variables) + len(earlier))
     known = ChainMap(dict(variables), earlier)
     uses = uses or VariableUses()
-    for entry in _split_entries(text, file, budget):
+    for entry in list(_scan(text, file, budget)):
         place, name, quote, written, follows_quote, may_be_comment = entry
         if follows_quote:
             warn(place, "the text after the closing quote is not part of the value; escape quotes with \\")
@@ -176,44 +176,14 @@ def _describe(name: str, *, follows_quote: bool) -> str:
     return "" if follows_quote else f"{name}: "
 
 
-def _split_entries(text: str, file: str, budget: ExpansionBudget) -> list[_Entry]:
-    r"""Split as Compose does, unless the file is only well-formed in the syntax of earlier releases.
-
-    There, ``'C:\data\'`` is a complete value, and only spaces and tabs can precede an opening quote.
-    """
-
-    def split_literally(names: re.Pattern[str]) -> list[_Entry]:
-        try:
-            found = list(_scan(text, file, names, _QUOTED_LITERALLY, budget))
-        except ComposeError:
-            return []
-        return [] if any(entry.follows_quote for entry in found) else found
-
-    try:
-        entries = list(_scan(text, file, _NAME, _QUOTED, budget))
-    except ComposeError:
-        if entries := split_literally(_PLAIN_NAME):
-            return entries
-        raise
-    if any(entry.follows_quote for entry in entries):
-        return split_literally(_NAME) or entries
-    return entries
-
-
-def _scan(
-    text: str,
-    file: str,
-    names: re.Pattern[str],
-    quotes: Mapping[str, re.Pattern[str]],
-    budget: ExpansionBudget,
-) -> Iterator[_Entry]:
+def _scan(text: str, file: str, budget: ExpansionBudget) -> Iterator[_Entry]:
     at, start, line = 0, 0, 1
     quote = prefix = ""
     while (gap := _GAP.match(text, at)) and gap.end() < len(text):
         follows_quote = bool(quote) and "\n" not in gap[0]
         line += text.count("\n", start, gap.end())
         start, place = gap.end(), Place(file, line)
-        name = names.match(text, start)
+        name = _NAME.match(text, start)
         if follows_quote:
             budget.charge(place, 1)
             if name is None or not _STRICT_NAME.fullmatch(name[1]):
@@ -221,15 +191,32 @@ def _scan(
         if name is None:
             raise ComposeError(place, "write NAME=value")
         at, prefix = name.end(), _describe(name[1], follows_quote=follows_quote)
-        quote = text[at] if text[at : at + 1] in quotes else ""
+        quote = text[at] if text[at : at + 1] in _QUOTED else ""
+        if quote == "'":
+            _check_last_quote(text, at, place, prefix)
         if not quote:
             at = _end_of_line(text, at)
             written = text[name.end() : at] if name[2] else None
-        elif quoted := quotes[quote].match(text, at):
+        elif quoted := _QUOTED[quote].match(text, at):
             written, at = quoted[1], quoted.end()
         else:
             raise ComposeError(place, f"{prefix}the closing {quote} is missing")
         yield _Entry(place, name[1], quote, written, follows_quote, text.startswith(" #", name.end() - 1))
+
+
+def _check_last_quote(text: str, at: int, place: Place, prefix: str) -> None:
+    r"""Refuse ``'C:\data\'``, unless a later quote properly ends the value.
+
+    The backslash escapes the quote, so the value would include the lines up to any apostrophe.
+    """
+    quoted = _QUOTED["'"].match(text, at)
+    is_closed = quoted and _VALUE_END.match(text, quoted.end())
+    if not is_closed and _ESCAPED_LAST_QUOTE.search(quoted[1] if quoted else text[at:]):
+        raise ComposeError(
+            place,
+            f"{prefix}a backslash escapes the closing '; put the value in double quotes, and double "
+            "each backslash and dollar sign",
+        )
 
 
 def _expand(text: str, quote: str, scope: VariableScope) -> str:

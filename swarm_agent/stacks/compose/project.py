@@ -43,7 +43,7 @@ def _read_variables(
     """Return the variables of env files. Later files override earlier ones, and ``given`` overrides all."""
     defaults: dict[str, str] = {}
     for path in files:
-        text = reading.text(path, place, required=required, keep_crlf=True)
+        text = reading.text(path, place, required=required)
         found = parse_env_file(
             text or "", path, given, reading.warn_of_variable, reading.input, defaults, reading.variables
         )

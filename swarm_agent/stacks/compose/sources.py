@@ -126,9 +126,9 @@ class Reading:
         self.input.charge(place, 1, len(data or b""))
         return data
 
-    def text(self, path: str, place: Place, *, required: bool = True, keep_crlf: bool = False) -> str | None:
+    def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
         data = self.file(path, place, required=required)
         try:
-            return None if data is None else decode_text(data, keep_crlf=keep_crlf)
+            return None if data is None else decode_text(data)
         except UnicodeError as err:
             raise ComposeError(place, f"{path}: {err}") from err

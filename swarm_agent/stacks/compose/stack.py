@@ -125,8 +125,7 @@ def _provide_name(reading: Reading, stated: str) -> str:
     A switch of the defaults must not change its value, which may be a part of a volume's name.
     """
     sources = reading.sources
-    contents = (data.replace(b"\0", b"") for data in sources.contents.values() if data)  # also UTF-16
-    if not any(map(_USE.search, contents)):
+    if not any(_USE.search(data) for data in sources.contents.values() if data):
         return stated
     project = _preview(sources, stated)
     name = _read_name(project, stated)

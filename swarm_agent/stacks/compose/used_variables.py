@@ -15,7 +15,7 @@ _SUBJECT = re.compile(r"([\w.-]+): ", re.ASCII)
 def list_used(files: Iterable[bytes]) -> set[str]:
     """Return every word of the files that may refer to a variable."""
     found: set[bytes] = set()
-    for text in (_COMMENT.sub(b"", one.replace(b"\0", b"")) for one in files):  # UTF-16 has NULs
+    for text in (_COMMENT.sub(b"", one) for one in files):
         found.update(_REFERENCE.findall(text), _BARE_NAME.findall(text))
     return {name.decode() for name in found}
 

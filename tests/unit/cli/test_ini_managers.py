@@ -13,7 +13,7 @@ from swarm_agent.cli.links.ssh_options import parse_destination
 from swarm_agent.cli.projects.ini_managers import list_managers
 
 FORMS = r"""
-# café, in Latin-1
+# café
 [managers:hosts]  # comment
 s-[a:c]
 rack[1:2]-[08:12:2].test:2200
@@ -58,7 +58,7 @@ def project(tmp_path, monkeypatch):
 def read(text, files=()):
     for name, content in {"inventory/hosts.ini": text, **{f"inventory/{n}": c for n, c in files}}.items():
         Path(name).parent.mkdir(parents=True, exist_ok=True)
-        Path(name).write_text(content, encoding="latin-1")
+        Path(name).write_text(content, encoding="utf-8")
     return list_managers("inventory/hosts.ini")
 
 

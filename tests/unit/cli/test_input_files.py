@@ -7,7 +7,6 @@ import json
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.core.objects import backup_credentials
 from tests.unit.access.test_identities import make_ssh_key
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_logins import registry
@@ -16,11 +15,11 @@ from tests.unit.data.backups.api.test_state_backup_commands import fail
 
 URL = "json://example.com/hush"
 IDENTITY = ("identity", "set", "ann", "--role=viewer", "--stack=shop", "--expires=9d", "--ssh-key")
-ENCODINGS = ["utf-8", "utf-8-sig", "utf-16-le", "utf-16-be"]
+ENCODINGS = ["utf-8", "utf-8-sig"]
 
 
 def encode(text, encoding):
-    return (("\ufeff" if "16" in encoding else "") + f"{text}\r\n").encode(encoding)
+    return f"{text}\r\n".encode(encoding)
 
 
 @pytest.fixture
@@ -49,12 +48,6 @@ def test_each_command_reads_the_same_text(tmp_path, capsys, feed, encoding):
         assert "SHA256:" in await swarmctl(home, capsys, "identity", "ls", "--keys")
 
     play(tmp_path, scenario)
-
-
-@pytest.mark.parametrize("encoding", ENCODINGS)
-def test_backup_credentials_are_the_same_text(encoding):
-    assert backup_credentials.parse_password(encode("one\r\ntwo", encoding)) == "one\r\ntwo"
-    assert backup_credentials.parse_variables(encode("B2_KEY=ä", encoding)) == {"B2_KEY": "ä"}
 
 
 @pytest.mark.parametrize(

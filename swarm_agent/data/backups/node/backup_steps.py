@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.config import IMAGE_FOLDER
 from swarm_agent.core.objects import backup_choice
-from swarm_agent.core.objects.backup_credentials import parse_literally, parse_password, parse_variables
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX, BackupPolicy
@@ -55,6 +54,11 @@ from swarm_agent.data.backups.repository.restic import (
     list_earlier,
 )
 from swarm_agent.data.backups.repository.shrinking import DUMP_SIZE, EMPTY, is_tiny_accepted
+from swarm_agent.data.backups.repository.stored_credentials import (
+    parse_literally,
+    parse_password,
+    parse_variables,
+)
 from swarm_agent.data.node import files, freezer
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage

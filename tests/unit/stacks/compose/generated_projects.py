@@ -219,9 +219,8 @@ def generate_env_file(rng):
         end = pick(["", "", " ", " # it's", "#c", " Z=1", "SET"])
         lines.append(f"{start}{name}{equals}{quote}{value}{quote}{end}")
         lines += rng.sample(["", "# 'c", "  # A=1", "SET", "UNSET ", "A", "export EMPTY"], rng.randint(0, 1))
-    return pick(["", "\ufeff"]) + ("\n".join(lines) + pick(["\n", "\nLAST=1"])).replace(
-        "\n", pick(["\n", "\r\n"])
-    )
+    newline = pick(["\n", "\r\n"])  # within quotes, Compose would keep the carriage return
+    return pick(["", "\ufeff"]) + newline.join([*lines, pick(["", "LAST=1"])])
 
 
 def generate_env_files(seed, cases):

@@ -3,9 +3,9 @@
 import pytest
 
 from swarm_agent.core.config import read_config
-from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.stacks.compose.sources import Sources
-from swarm_agent.stacks.compose.stack import read_stack
+from swarm_agent.stacks.compose.stack import BadProject, read_stack
+from swarm_agent.wiring.stored_forms import STORED_FORMS
 from tests.unit.stacks.compose.test_stack import ctr, faults, read, web
 
 BIG = "x" * 200_000
@@ -126,23 +126,42 @@ def test_unknown_mount_option_is_a_warning():
     assert "option 'r0' has no effect" in str(warning)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_encodings_and_line_ends_are_read(encoding, end, tmp_path):
-    files = {"/c.yml": f"# é\n{WITH_ENV_FILE}\n", "/a.env": "# c\nA=é\nB='1\n2'\n"}
-    contents = {name: text.replace("\n", end).encode(encoding) for name, text in files.items()}
+def read_env_file(data, compose=None):
+    contents = {"/c.yml": compose or WITH_ENV_FILE.encode(), "/a.env": data}
     (spec,) = read_stack(Sources(files=("/c.yml",), contents=contents), "s").spec.services
-    assert spec.task_template.container_spec.env == ("A=é", "B=1\r\n2" if end == "\r\n" else "B=1\n2")
-    (tmp_path / "agent.toml").write_bytes(f"# é{end}".encode(encoding))
-    assert read_config(tmp_path / "agent.toml", must_exist=True) == "# é\n"
+    return spec.task_template.container_spec.env
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_byte_order_mark_and_line_ends_make_no_difference(encoding, end):
+    texts = ("A=é\n# c\nB='1\n2'\n", f"# é\n{WITH_ENV_FILE}\n")
+    assert read_env_file(*(text.replace("\n", end).encode(encoding) for text in texts)) == ("A=é", "B=1\n2")
 
 
 @pytest.mark.parametrize(
-    ("encoding", "text", "cause"), [("cp1252", "\né", "line 2"), ("utf-16-le", "A", "NUL")]
+    ("data", "cause"),
+    [
+        (b"\xef\xbb\xbfA=1\n\xe9=hunter2", "line 2 is not UTF-8 text"),
+        ("A=hunter2".encode("utf-16"), "line 1 is not UTF-8 text"),
+        ("A=hunter2".encode("utf-16-le"), "it contains NUL bytes"),
+    ],
 )
-def test_unknown_encoding_is_rejected(encoding, text, cause):
-    with pytest.raises(UnicodeError, match=cause):
-        decode_text(text.encode(encoding))
+def test_other_encoding_is_rejected(data, cause):
+    with pytest.raises(BadProject, match=rf"/a\.env: {cause}: save the file as UTF-8$"):
+        read_env_file(data)
+
+
+@pytest.mark.parametrize("rest", ["", "\nB='b'", "\nB=b\n# don't\n", " # don't"])
+def test_backslash_before_the_closing_quote_is_rejected(rest):
+    with pytest.raises(BadProject, match=r"a\.env:1: .* A: a backslash escapes the closing '"):
+        read_env_file(f"A='C:\\a\\'{rest}".encode())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_stored_configuration_opens_in_each_former_encoding(encoding, tmp_path):
+    (tmp_path / "agent.toml").write_bytes("\ufeff# é\r\n".encode(encoding))
+    assert read_config(tmp_path / "agent.toml", STORED_FORMS.recode_config, must_exist=True) == "# é\n"
 
 
 def test_mapping_in_a_list_of_variables_names_both_forms():

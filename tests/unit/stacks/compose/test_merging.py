@@ -96,11 +96,10 @@ def test_included_service_is_overridden_and_extended(section):
     [
         (r"A='it\'s'", ["A=it's"]),
         ("A= # such as ${...}", ["A="]),
-        ("A=\xa0'", ["A=\xa0'"]),
         (r"A='a\'#b'", ["A=a'#b"]),
         (r'A="\b\0101\d"', ["A=\bA\\d"]),
-        ("A='C:\\a\\'\nB='b'", ["A=C:\\a\\", "B=b"]),
-        ("A='C:\\a\\'\nB=b\n# don't\n", ["A=C:\\a\\", "B=b"]),
+        ("A='say \\'a\\'\nand b' # c", ["A=say 'a'\nand b"]),
+        (r'A="C:\\a\\"', ["A=C:\\a\\"]),
     ],
 )
 def test_escapes_in_env_file(text, expected):

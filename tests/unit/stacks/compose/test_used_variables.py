@@ -20,9 +20,8 @@ from swarm_agent.stacks.compose.used_variables import is_about_unused, list_used
         "x: A",
     ],
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_reference_or_bare_name_is_a_use(text, encoding):
-    assert not is_about_unused("A: odd", list_used([text.encode(encoding)]))
+def test_reference_or_bare_name_is_a_use(text):
+    assert not is_about_unused("A: odd", list_used([text.encode()]))
 
 
 @pytest.mark.parametrize("text", ["A= # none", "A: fixed", "- A=1", "a: $AB ${BA}", "  # a: $A", "- B.A"])

@@ -13,6 +13,7 @@ from typing import Any
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils._own_files import read_cluster_id
+from ansible_collections.swarm.cluster.plugins.module_utils._text_files import decode_text
 from ansible_collections.swarm.cluster.plugins.plugin_utils import backup_keys
 from ansible_collections.swarm.cluster.plugins.plugin_utils.secret_arguments import run_with_secrets
 from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import show_on_terminal
@@ -74,7 +75,11 @@ class ActionModule(ActionBase):
             if not os.path.lexists(key):
                 backup_keys.create_key(key)
                 self._display.warning(f"created the backups' key {key}. Keep a copy: a restore needs it")
-            self._download(self._read(key).decode("utf-8-sig", "replace").strip(), target)
+            try:
+                text = decode_text(self._read(key))
+            except UnicodeError as error:
+                raise AnsibleActionFail(f"{key} is not a key file: {error}") from error
+            self._download(text.strip(), target)
         return {"changed": True, "key_file": str(key)}
 
     def _identify(self) -> str:

@@ -26,7 +26,8 @@ def describe_unread(files: Sequence[str], contents: Mapping[str, str], given: Ma
         data = read_file(path, MAX_PROJECT_FILE_BYTES) if path.is_file() else b""
     except (IndexError, OSError):
         return []
-    defined = _DEFINED.findall(data.decode("utf-8-sig", "replace").replace("\r", "\n"))
+    # The file is not deployed, so its encoding must not fail the task.
+    defined = _DEFINED.findall(data.decode("utf-8-sig", "replace"))
     texts = (base64.b64decode(contents[file]).decode(errors="replace") for file in files)
     used = {name for text in texts for name in _USED.findall(text)}
     names = ", ".join(sorted(used.intersection(defined).difference(given)))

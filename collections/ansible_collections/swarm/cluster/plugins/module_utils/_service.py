@@ -14,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, as_set, plain
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import merge_ports
+from ansible_collections.swarm.cluster.plugins.module_utils._text_files import decode_text
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nano_cpus, nanoseconds, size, text, text_map
 
 _TEMPLATE = ("TaskTemplate",)
@@ -163,8 +164,8 @@ def _environment(params, put):
 
 def _env_file(path, option):
     try:
-        lines = read_file(path, MAX_PROJECT_FILE_BYTES).decode().splitlines()
-    except (OSError, UnicodeDecodeError) as error:
+        lines = decode_text(read_file(path, MAX_PROJECT_FILE_BYTES)).splitlines()
+    except (OSError, UnicodeError) as error:
         raise (MissingFile if isinstance(error, FileNotFoundError) else Invalid)(option, "cannot read %s on this host: %s" % (path, error)) from error
     return [
         _pair(line.lstrip(), "%s: line %d of %s" % (option, number, path))

@@ -36,11 +36,6 @@ options:
     type: list
     elements: str
     default: []
-  packages:
-    description:
-      - Deprecated. Use O(commands). Maps required commands to the packages that are reported as missing.
-    type: dict
-    default: {}
   tcp_ports:
     description:
       - TCP ports that C(swarm-agent) listens on.
@@ -240,10 +235,7 @@ def read_versions(module):
 
 
 def find_missing(module):
-    if module.params["packages"]:
-        module.warn("swarm_host_info: option packages is deprecated; use commands")
-    names = {**{command: command for command in module.params["commands"]}, **module.params["packages"]}
-    return sorted({name for command, name in names.items() if shutil.which(command) is None})
+    return sorted({command for command in module.params["commands"] if shutil.which(command) is None})
 
 
 def find_missing_recommends(distribution):
@@ -442,7 +434,6 @@ def main():
         checks={"type": "list", "elements": "str", "choices": ["engine", "agent", "member", "proxy"], "default": []},
         engine_socket={"type": "path"},
         commands={"type": "list", "elements": "str", "default": []},
-        packages={"type": "dict", "default": {}},
         tcp_ports={"type": "list", "elements": "int", "default": [2377, 2378, 7946]},
         udp_ports={"type": "list", "elements": "int", "default": [4789]},
         metrics_addr={"type": "str", "default": ""},

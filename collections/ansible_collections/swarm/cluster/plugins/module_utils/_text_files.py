@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection, the agent and swarmctl: decode a text file that a user has written.
+
+``swarm_agent/core/objects/text_files.py`` is a link to this file. So it must run on Python 3.9 and import
+only the standard library.
+"""
+
+from __future__ import annotations
+
+import io
+
+
+def decode_text(data: bytes) -> str:
+    """Decode UTF-8, with or without a byte order mark. Lines end in LF afterwards.
+
+    Raises:
+        UnicodeError: without any of the content, which may be secret. The caller adds the file's name.
+    """
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeDecodeError as err:
+        line = err.object[: err.start].count(b"\n") + 1
+        raise UnicodeError(f"line {line} is not UTF-8 text: save the file as UTF-8") from None
+    if "\0" in text:  # UTF-16 without a byte order mark can be valid UTF-8
+        raise UnicodeError("it contains NUL bytes: save the file as UTF-8")
+    return io.StringIO(text, newline=None).read()

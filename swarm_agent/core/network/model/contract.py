@@ -25,7 +25,7 @@ HOST_LINK = "swarm0"
 """The host's end of the veth pair between host and ov-node. Packets that arrive on it were sent by tasks."""
 HOSTNAME_MARK = "@"
 """Prefix of the entries in ``Endpoint.aliases`` that name the task itself instead of its service. No host name
-contains it, so nodes of earlier releases accept such entries and never match them."""
+contains it, so such an entry is never taken for an alias."""
 
 PortKey = tuple[str, int]
 """(protocol, number) of a port of the host."""

@@ -67,9 +67,14 @@ def find_read_sentences(package: Path) -> list[str]:
         f"{path.relative_to(package.parent)}:{line} compares or splits a sentence. "
         f"Decide on a code of core/objects/causes/codes.py; only {DECODER} reads sentences"
         for path in sorted(package.rglob("*.py"))
-        if path != package / DECODER
+        if path != package / DECODER and not _is_migration(path.relative_to(package))
         for line in _list_reading_lines(_parse(path.read_text()), path.relative_to(package))
     ]
+
+
+def _is_migration(path: Path) -> bool:
+    """Whether a module converts old rows, which have only sentences."""
+    return "migrations" in path.with_suffix("").parts[:2]
 
 
 def _list_reading_lines(tree: ast.Module, path: Path) -> list[int]:

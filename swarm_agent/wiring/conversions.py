@@ -5,12 +5,30 @@ from __future__ import annotations
 from functools import partial
 
 from swarm_agent.core.manager.extensions import ManagerMigrations
-from swarm_agent.core.migrations import certificates, conversion
+from swarm_agent.core.migrations import causes, certificates, conversion, rows
 from swarm_agent.core.migrations.conversion import RowConversion
+from swarm_agent.core.objects.stored.records import Attachment, Node, Service, Stack, Task
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume
+from swarm_agent.data import migrations as data
+from swarm_agent.stacks import migrations as stacks
 from swarm_agent.wiring.stored_forms import STORED_FORMS
 
 # Kinds are converted in this order, so a conversion can read the converted rows of the kinds above it.
-CONVERSIONS: tuple[RowConversion, ...] = ()
+CONVERSIONS: tuple[RowConversion, ...] = (
+    RowConversion(Node, causes.convert_node),
+    RowConversion(Node, rows.convert_trouble),
+    RowConversion(Attachment, causes.convert_attachment),
+    RowConversion(Task, causes.convert_task),
+    RowConversion(ManagedVolume, data.convert_choice),
+    RowConversion(ManagedVolume, data.convert_deadlines),
+    RowConversion(ManagedVolume, data.convert_damage),
+    RowConversion(Service, data.convert_paused_update),
+    RowConversion(Service, causes.convert_update),
+    RowConversion(Service, rows.convert_logins),
+    RowConversion(Service, rows.convert_service_specs),
+    RowConversion(Stack, rows.convert_stack_specs),
+    RowConversion(Stack, stacks.convert_deployments),
+)
 
 MIGRATIONS = ManagerMigrations(
     reader=STORED_FORMS.state,

@@ -6,21 +6,16 @@ import yaml
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.test.core import match
 
-from tests.ansible.test_agent_toml import ROLE
+from tests.ansible.test_agent_toml import ROLE, written
 
 
 @pytest.mark.parametrize(
     ("mode", "guest", "opts_out"),
     [("context", False, False), ("replace", False, False), ("own", "false", True), ("own", True, False)],
 )
-def test_own_socket_opts_tasks_out_except_on_guests(mode, guest, opts_out):
-    environment = jinja2.Environment(trim_blocks=True)
-    environment.filters["bool"] = boolean
-    template = environment.from_string((ROLE / "templates/swarm-agent.service.j2").read_text())
-    lines = template.render(
-        swarm_agent_socket=mode, swarm_engine_guest=guest, swarm_agent_volumes=False
-    ).splitlines()
-    assert ("Environment=SWARM_AGENT_TASK_SOCKET=engine" in lines) is opts_out
+def test_own_socket_opts_tasks_out_except_on_guests(tmp_path, mode, guest, opts_out):
+    _, config = written(tmp_path, swarm_agent_socket=mode, swarm_engine_guest=guest)
+    assert config.task_socket == ("engine" if opts_out else "swarm")
 
 
 @pytest.mark.parametrize(
@@ -34,7 +29,7 @@ def test_own_socket_opts_tasks_out_except_on_guests(mode, guest, opts_out):
         ({}, {"swarm_agent_advertise_addr": "10.0.0.8"}, False),
     ],
 )
-def test_only_an_address_in_the_inventory_is_fixed(inventory, passed, fixed):
+def test_only_an_address_in_the_inventory_is_fixed(tmp_path, inventory, passed, fixed):
     environment = jinja2.Environment(trim_blocks=True)
     environment.filters["bool"] = boolean
     environment.tests["match"] = match
@@ -44,9 +39,7 @@ def test_only_an_address_in_the_inventory_is_fixed(inventory, passed, fixed):
     found = environment.from_string(own["swarm_agent_fixed_address"]).render(
         swarm_agent_stated_addresses=stated
     )
-    template = environment.from_string((ROLE / "templates/swarm-agent.service.j2").read_text())
-    unit = template.render(swarm_agent_fixed_address=found, swarm_agent_volumes=False)
-    assert ("SWARM_AGENT_FOLLOW_ADDRESS=false" in unit) is fixed
+    assert written(tmp_path, swarm_agent_fixed_address=found)[1].follow_address is not fixed
 
 
 @pytest.mark.parametrize("unit", ["swarm-agent", "swarm-agent-net"])

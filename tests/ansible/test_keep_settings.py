@@ -106,6 +106,23 @@ def test_role_renders_the_same_files_from_the_derived_variables(tmp_path):
     assert render_files(tmp_path / "second", discovered, KEEP_TASK) == before
 
 
+@pytest.mark.parametrize(
+    "files",
+    [
+        {CONFIG: 'task_socket = "engine"\nfollow_address = false'},
+        {
+            CONFIG: "rpc_port = 4",
+            "/etc/systemd/system/swarm-agent.service": "Environment=SWARM_AGENT_TASK_SOCKET=engine\n"
+            "Environment=SWARM_AGENT_FOLLOW_ADDRESS=false",
+        },
+    ],
+    ids=["keys", "unit of 0.12"],
+)
+def test_own_socket_and_fixed_address_are_kept(tmp_path, files):
+    found = derive(tmp_path, files)
+    assert (found["variables"]["swarm_agent_socket"], found["fixed_address"]) == ("own", True)
+
+
 def test_every_variable_is_kept_or_needs_no_keeping():
     """A new variable whose default would undo a setting belongs into installed_settings.py."""
     kept = KEEP_TASK["ansible.builtin.add_host"].keys() - {"name"}

@@ -53,6 +53,7 @@ GLOBAL, JOB = {"Global": {}}, {"ReplicatedJob": {}}
 
 def operate(kind, target, *steps, **fields):
     """Return the ``operations`` of a volume."""
+    fields = {"deadline": 1 << 62} | fields
     return (VolumeOperation(id="op", kind=kind, target=target, steps=steps or ("copy",), **fields),)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import ClusterSpec, NodeSpec
+from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.records import (
     Cluster,
     JoinTokens,
@@ -64,6 +65,11 @@ def make_cluster(**fields):
 
 def make_node(id_="n1", state=NodeState.READY, **fields):
     return Node(**{"id": id_, "spec": NodeSpec(), "status": NodeStatus(state=state)} | fields)
+
+
+def make_conditions(type_, message):
+    """Return a node's conditions: this one, or none for an empty message."""
+    return (NodeCondition(type=type_, message=message),) if message else ()
 
 
 def make_task(id_="t1", state=TaskState.RUNNING, **fields):

@@ -6,6 +6,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import NODE_FAULT
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.conditions import ENGINE_DISK, NodeCondition
@@ -41,7 +42,14 @@ def set_disk_full(c: ModelCluster, name: str, full: bool = True) -> None:
 
 
 def end_by_node_fault(c: ModelCluster, task: Task, state: TaskState = TaskState.FAILED) -> None:
-    status = replace(task.status, state=state, message=NODE_FAULT, timestamp=c.now, finished_at=c.now)
+    status = replace(
+        task.status,
+        state=state,
+        message=NODE_FAULT,
+        message_code=Cause.NODE_FAULT,
+        timestamp=c.now,
+        finished_at=c.now,
+    )
     c.write(replace(task, status=status))
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.core.dispatcher.assignments import NODE_DOWN
 from swarm_agent.core.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.core.objects.base import Record
-from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import (
     STACK_LABEL,
@@ -110,7 +110,7 @@ def a_node(rng: random.Random, id_: str) -> Node:
         ),
         status=NodeStatus(
             state=state,
-            message=rng.choice((HEARTBEAT_FAILURE, HEARTBEAT_FAILURE, "left")),
+            message_code=rng.choice((Cause.HEARTBEAT_FAILURE, Cause.HEARTBEAT_FAILURE, "")),
             fenced=rng.random() < 0.3,
         ),
     )

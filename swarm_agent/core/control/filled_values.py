@@ -1,7 +1,6 @@
 """Tells the defaults that releases up to 0.12.0 filled into stored specs from the values that users stated.
 
 Nothing fills in such values any more. ``ServiceSpec.defaulted`` records those that a service still has.
-A spec from below feature level 12 has no record, so each value that was a default then counts as one.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.core.objects.labels import readiness
 from swarm_agent.core.objects.labels.options import LOGS, ROUTE_ERRORS, START_TIMEOUT
 from swarm_agent.core.objects.labels.recommended import is_recommended
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, DefaultedValues, ServiceSpec, UpdateConfig
+from swarm_agent.core.objects.spec.specs import DefaultedValues, ServiceSpec, UpdateConfig
 
 LABELS = {
     AFFINITY: "require",
@@ -24,12 +23,13 @@ LABELS = {
 }
 UPDATE_CONFIG = UpdateConfig(parallelism=1)  # came with the order, if the spec had none
 _NOTHING = DefaultedValues()
+_ALL = DefaultedValues(labels=tuple(LABELS), update_order=True, rollback_order=True)
 
 
 def list_filled(spec: ServiceSpec) -> DefaultedValues:
     if not is_recommended(spec):
         return _NOTHING
-    return select_present(_infer(spec) if spec.defaulted is None else spec.defaulted, spec)
+    return select_present(spec.defaulted or _NOTHING, spec)
 
 
 def select_present(values: DefaultedValues, spec: ServiceSpec) -> DefaultedValues:
@@ -54,8 +54,10 @@ def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
     # Another spelling of the same record would count as a change.
     unchanged = replace(spec, defaulted=stored.defaulted if stored else None)
     is_same = list_filled(unchanged) == spec.defaulted == before
-    # ``start_order`` reads only the record, so a changed service that lacks one gets it.
-    needs_record = unchanged.defaulted is None and before != _NOTHING and unchanged != stored
+    # Without a record, the conversion would take a stated value for a filled one.
+    needs_record = (
+        unchanged.defaulted is None and unchanged != stored and select_present(_ALL, spec) != _NOTHING
+    )
     return unchanged if is_same and not needs_record else spec
 
 
@@ -91,9 +93,3 @@ def remove_values(spec: ServiceSpec, values: DefaultedValues) -> ServiceSpec:
 def list_orders(spec: ServiceSpec) -> list[str | None]:
     """Return the order of updates, and that of rollbacks."""
     return [config.order if config else None for config in (spec.update_config, spec.rollback_config)]
-
-
-def _infer(spec: ServiceSpec) -> DefaultedValues:
-    labels = tuple(one for one in LABELS if one != START_TIMEOUT or STACK_LABEL in spec.labels)
-    has_order = may_start_first(spec)
-    return DefaultedValues(labels=labels, update_order=has_order, rollback_order=has_order)

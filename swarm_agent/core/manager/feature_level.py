@@ -102,7 +102,7 @@ class FeatureLevelManager:
         cluster = self._store.cluster
         if cluster is None:
             return True
-        if cluster.feature_level >= features.latest():  # spares a scan of all nodes for each change
+        if cluster.feature_level >= features.CURRENT:  # spares a scan of all nodes for each change
             return True
         level = self.outlook().level
         if level <= cluster.feature_level:

@@ -96,7 +96,7 @@ async def convert_state(
         SwarmError: a write was rejected, or this manager no longer leads. Another call continues.
     """
     cluster, level = store.cluster, store.feature_level
-    if cluster is None or store.level < features.PREVIOUS:
+    if cluster is None:
         return
     writes = list_writes(conversions, store, now)
     if level < features.PREVIOUS:

@@ -109,7 +109,7 @@ class Store:
     ) -> None:
         """``skipped``: digests of the entries to do without, by index."""
         # the highest feature level that this manager accepts
-        self.level = features.latest() if level is None else level
+        self.level = features.CURRENT if level is None else level
         self.refused = ""  # message of the ReleaseTooOld that was raised; "" if none was
         self.index = 0  # Raft index of the last applied entry
         self.now = 0  # time of that entry, nanoseconds; never decreases, though leaders' clocks differ
@@ -213,8 +213,7 @@ class Store:
     @property
     def awaits_conversion(self) -> bool:
         """Whether the rows are of a release before the previous one, so that only a leader may read them."""
-        is_low = self.feature_level < min(self.level, features.PREVIOUS)
-        return is_low or CONVERSION_MARKER in self.tables[GroupPart].rows
+        return self.feature_level < features.PREVIOUS or CONVERSION_MARKER in self.tables[GroupPart].rows
 
     # --- state machine -----------------------------------------------------------------------------------------
     def apply(self, index: int, term: int, data: bytes) -> ApplyResult:  # noqa: ARG002 - the log's signature
@@ -333,7 +332,7 @@ class Store:
 
     def _refusal(self, what: str) -> ReleaseTooOld:
         self.refused = (
-            f"{what}. It knows feature levels up to {features.latest()}: install the release that the other managers run, "
+            f"{what}. It knows feature levels up to {features.CURRENT}: install the release that the other managers run, "
             "and restart"
         )
         return ReleaseTooOld(self.refused)

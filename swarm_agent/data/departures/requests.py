@@ -141,8 +141,6 @@ def sketch_nodes(view: View, assumed: Iterable[AssumedNode]) -> Iterator[Node]:
             held_ports=(),
             firewall=None,
             conditions=(),
-            trouble="",
-            manager_trouble="",
         )
         yield Node(
             id=f"assumed-{offset}",

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects import backup_choice
-from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.findings import INFO, WARNING, Severity
@@ -355,8 +354,6 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
     yield from _check_load(volume, backup_health.get_failed_load(health, backup), health.load)
     if health.damage:
         yield "VOLUME_BACKUP_DAMAGED", f'the backups of volume "{volume.id}" have damage: {health.damage}'
-    elif decoder.reports_damage(error) and not health.attempted_at:  # from an earlier release
-        yield "VOLUME_BACKUP_DAMAGED", f'the repository of volume "{volume.id}" did not pass its check'
     elif health.error and backup.verify:
         yield (
             "VOLUME_BACKUP_UNVERIFIED",

@@ -19,7 +19,6 @@ from swarm_agent.core.control.slot_volumes import (
 )
 from swarm_agent.core.control.tasks import get_mounts, lost_node
 from swarm_agent.core.objects import features, kept_volumes
-from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import DEFAULTS
@@ -234,7 +233,7 @@ def _create_claim(view: View, task: Task, name: str) -> VolumeClaim | None:
 
 def _was_moved(task: Task, name: str) -> bool:
     warnings = (reason for reason in task.reasons if reason.code == VOLUME_MOVED)
-    return any(name in (one.volumes or decoder.decode_volume_names(one.text)) for one in warnings)
+    return any(name in one.volumes for one in warnings)
 
 
 def make_warning(warnings: Mapping[str, str]) -> tuple[Reason, ...]:

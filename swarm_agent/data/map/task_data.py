@@ -14,7 +14,6 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 1. The owner's host has joined again under a new node id, with the volume.
 2. The only writer has started on another copy, which is possible while the volume is not pinned. Several
    writers of such a volume, or of one with backups, count as one once they all use the same copy.
-3. A release before 0.5.0 has stored an operator's choice in the writer's claim, and not yet applied it.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import has_copy, is_directory
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import PendingView, View
 from swarm_agent.data.map import claims, data_map, homes, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
@@ -135,7 +134,6 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
     claim = claims.refresh(view, active[0]) or active[0]  # the stored one may lag behind a rejoined host
     node_id = claim.current.node_id
     if node_id == volume.owner:
-        emptied = claim.pending and not claim.confirmed and not has_copy(view.nodes.get(node_id), volume.id)
-        return node_id if volume.replicated and emptied else ""
+        return ""
     running = any(task.ready and task.node_id == node_id for task in slot_volumes.list_tasks(view, claim))
-    return node_id if running or claim.pending or not data_map.is_pinned(view, volume) else ""
+    return node_id if running or not data_map.is_pinned(view, volume) else ""

@@ -158,11 +158,7 @@ def _note_fetched(
 def postpone(volume: ManagedVolume, step_id: str, period: int) -> ManagedVolume:
     """Move the deadline of a transfer that has made progress during ``period``."""
     for operation in volume.operations:
-        if (
-            make_step_id(volume, operation) == step_id
-            and operation.deadline
-            and get_rule(operation).renewable
-        ):
+        if make_step_id(volume, operation) == step_id and get_rule(operation).renewable:
             return update(volume, replace(operation, deadline=operation.deadline + period))
     return volume
 
@@ -200,7 +196,7 @@ def _enter(
 
 def get_deadline(view: View, volume: ManagedVolume, operation: VolumeOperation) -> int:
     """The deadline of the current step, with the time that its tasks may take to stop."""
-    if operation.steps[0] == "stop" and operation.deadline:
+    if operation.steps[0] == "stop":
         return operation.deadline + managed.get_stop_period(view, volume)
     return operation.deadline
 
@@ -226,7 +222,7 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return operation.error
     if is_irrevocable(volume, operation) and view.nodes.get(volume.owner) is not None:
         return ""
-    overdue = 0 < get_deadline(view, volume, operation) <= now
+    overdue = get_deadline(view, volume, operation) <= now
     if operation.steps[0] == "start":
         return (
             "" if arrival.has_arrived(view, volume) else _find_start_error(view, volume, operation, overdue)

@@ -235,7 +235,7 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
                 _replace_tasks(tx, managed.list_tasks(tx.view, volume))
             _wake_at_deadline(tx, volume, operation)
         return False
-    if error and 0 < members[0][1].deadline <= tx.now:
+    if error and members[0][1].deadline <= tx.now:
         error = _describe_one_off(tx, members) or error
     left = {}  # by volume: the node that it has moved from
     for (volume, operation), changed in zip(members, _end_step(tx, members, error), strict=True):

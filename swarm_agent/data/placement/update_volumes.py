@@ -6,7 +6,6 @@ Going back would not help, because the old revision needs the same volume, and i
 from __future__ import annotations
 
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.scheduler.capacity import CapacityForecast
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
@@ -15,7 +14,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.core.objects.volumes import is_directory, uses_volumes
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import claims, data_map, managed, task_data
@@ -80,15 +79,11 @@ def leaves_unwritten(view: View, usage: ClusterUsage, service: Service, task: Ta
 
 
 def may_resume(view: View, service: Service) -> bool:
-    """Whether a deployment resumes a paused update. Earlier releases did not record the cause of a pause."""
+    """Whether a deployment resumes a paused update."""
     status = service.update_status
     if _was_rejected_for_path(view, service):
         return not lacks_volume(view, service)
-    if status is None or not uses_volumes(service, service.spec.task_template):
-        return False
-    names = (name for user in data_map.list_slots(view, service) for name in user.mounts)
-    unrecorded = dependencies.is_unplaceable(service) and any(map(view.volumes.get, names))
-    return (status.awaits_volume or unrecorded) and not lacks_volume(view, service)
+    return status is not None and status.awaits_volume and not lacks_volume(view, service)
 
 
 def _was_rejected_for_path(view: View, service: Service) -> bool:

@@ -367,7 +367,7 @@ def _list_conditions(
 
 def _repair(node: Node) -> Node:
     """Return the node as it would be without its conditions."""
-    return replace(node, description=replace(node.description, conditions=(), trouble="", manager_trouble=""))
+    return replace(node, description=replace(node.description, conditions=()))
 
 
 def _describe_start(service: Service, task: Task) -> list[str]:

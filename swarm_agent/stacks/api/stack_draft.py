@@ -630,7 +630,7 @@ class StackDraft:
         if store.feature_level >= features.LEVEL_10:
             changed = (service for service, _ in self.services)
             deployment = history.add_origin(deployment, get_author(self._backend), changed)
-        return recording.append(store, stack, deployment, self.before)
+        return recording.append(store, stack, deployment)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:
         for change in self.changes:

@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.core.control import route_errors
+from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.core.objects.stored.deployment_records import FAILED, Deployment
+from swarm_agent.core.objects.stored.deployment_records import FAILED, SUCCEEDED, Deployment, ServiceResult
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import inference
 from swarm_agent.stacks.deployments.results import get_results
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 from swarm_agent.stacks.deployments.verdict import DeploymentVerdict
@@ -70,13 +70,27 @@ def _was_still_broken(view: View, verdict: DeploymentVerdict, revision_id: str) 
     return verdict.cause == Cause.READY_PATH and follows_failed_check(view, service) and not has_served
 
 
+def read_sentences(deployment: Deployment) -> dict[str, ServiceResult]:
+    """Return the results that a deployment's warning and failure name. Trimming leaves only these."""
+    failure = deployment.message if deployment.state == "failed" else deployment.failure
+    found = {}
+    for state, text in ((SUCCEEDED, deployment.warning), (FAILED, failure)):
+        if text:
+            cause, route = decoder.decode_release_failure(text)
+            message = text if state == FAILED else ""
+            found[decoder.decode_failed_service(text)] = ServiceResult(
+                state=state, deployment=deployment.number, cause=str(cause), route=route, message=message
+            )
+    return found
+
+
 def _find_failed(stack: Stack, name: str) -> FailedRelease | None:
     own = [index for index, one in enumerate(stack.deployments) if name in list_changed(one)]
     if len(own) < 2 or stack.deployments[own[-1]].state == "rollback":
         return None
     released, last_kept = stack.deployments[own[-2]], stack.deployments[own[-1] - 1]
     stored = {n: one for n, one in get_results(last_kept).items() if one.deployment == released.number}
-    results = stored or inference.decode_results(released)
+    results = stored or read_sentences(released)
     routes = {one.route for one in results.values() if one.route}
     if name in results and results[name].state == FAILED:
         return FailedRelease(released, results[name].cause, routes)

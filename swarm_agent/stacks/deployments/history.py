@@ -164,13 +164,12 @@ def compute_fingerprint(view: View, stack: Stack) -> str:
     return hashlib.sha256(msgspec.msgpack.encode(state)).hexdigest()[:32]
 
 
-def append(view: View, stack: Stack, deployment: Deployment, before: States) -> Stack:
-    """Add a deployment to the history. ``view``: the store without it; ``before``: the services there."""
+def append(view: View, stack: Stack, deployment: Deployment) -> Stack:
+    """Add a deployment to the history. ``view``: the store without it."""
     earlier = list(stack.deployments)
     if earlier:
         last = earlier[-1]
-        # A deployment from below feature level 8 has no services; they are still as it left them.
-        last = replace(last, services=mark_held(view, last.services or before))
+        last = replace(last, services=mark_held(view, last.services))
         earlier[-1] = end(last, "superseded", deployment.at) if last.state == "running" else last
     return replace(stack, deployments=(*earlier, deployment))
 

@@ -32,7 +32,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import certificates, history, inference, results
+from swarm_agent.stacks.deployments import certificates, history, results
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once, specs_differ
 from swarm_agent.stacks.deployments.service_state import classify_update, has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
@@ -274,7 +274,7 @@ def _report_failure(
     present: dict[str, Service],
     now: int,
 ) -> ChangeOutcome:
-    cause = _recall_cause(view, deployment, present)
+    cause = _recall_cause(view, deployment)
     if deployment.state == "failed":
         return _conclude(subject, cause)
     if len(later) > 1:  # the services' state is no longer that of the rollback
@@ -289,10 +289,11 @@ def _report_failure(
     return _await_rollback(subject, cause, stuck, busy=verdict.pending or any(map(going, undone)))
 
 
-def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service]) -> DeploymentVerdict:
-    name, result = deployment.blamed, results.get_results(deployment).get(deployment.blamed)
-    if result is None or result.reason not in tuple(StateReason):
-        name, result = inference.recall_failure(view, deployment, present)
+def _recall_cause(view: View, deployment: Deployment) -> DeploymentVerdict:
+    name = deployment.blamed
+    result = results.get_results(deployment).get(name) or ServiceResult(
+        state=FAILED, deployment=deployment.number
+    )
     return recall(view, name, result)._replace(failure=deployment.message)
 
 

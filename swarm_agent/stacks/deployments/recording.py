@@ -10,20 +10,20 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import history, inference, results, targets
+from swarm_agent.stacks.deployments import history, results, targets
 from swarm_agent.stacks.deployments.texts import list_changed
 
 
-def append(view: View, stack: Stack, deployment: Deployment, before: history.States) -> Stack:
-    """Add a deployment to the history. ``view``: the store without it; ``before``: the services there."""
+def append(view: View, stack: Stack, deployment: Deployment) -> Stack:
+    """Add a deployment to the history. ``view``: the store without it."""
     level = history.get_level(view)
     if level >= features.LEVEL_10:
-        stack = _add_sentences(view, stack, deployment.at, is_final=True)
+        stack = _add_warning(view, stack)
     if level >= features.LEVEL_12:
         stack, deployment = results.hand_over(view, stack, deployment)
         added = replace(stack, deployments=(*stack.deployments, deployment))
         deployment = replace(deployment, returns_to=targets.choose_fallback(view, added))
-    stack = history.append(view, stack, deployment, before)
+    stack = history.append(view, stack, deployment)
     return history.trim(view, stack, {one.number for one in targets.list_protected(stack)})
 
 
@@ -31,15 +31,14 @@ def refresh(view: View, stack: Stack, now: int) -> Stack:
     """Return the stack with what is known by now about its latest deployment, unless that is running."""
     if not stack.deployments or stack.deployments[-1].state == "running":
         return stack
-    return _add_sentences(view, results.review(view, stack, now), now, is_final=False)
+    return _add_warning(view, results.review(view, stack, now))
 
 
-def _add_sentences(view: View, stack: Stack, now: int, *, is_final: bool) -> Stack:
+def _add_warning(view: View, stack: Stack) -> Stack:
     if not stack.deployments:
         return stack
     *earlier, last = stack.deployments
-    failure = last.failure or inference.find_failure(view, stack, now, is_final=is_final)
-    last = replace(last, failure=failure, warning=_find_warning(view, stack))
+    last = replace(last, warning=_find_warning(view, stack))
     return replace(stack, deployments=(*earlier, last))
 
 

@@ -155,7 +155,7 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
         if service is not None and not is_kept:
             awaited = list_awaited(stack.id, (one.spec for one in present.values()))
             if (verdict := explain_unfinished(view, service, awaited, result.since, new.at)).failure:
-                closed[name] = _fail(result, verdict, new.at)
+                closed[name] = record_failure(result, verdict, new.at)
     return _store(stack, closed), _assign(new, opened)
 
 
@@ -170,7 +170,7 @@ def _open(
         is_worker = has_replaced_worker(view, service) or _keeps_running(view, service, old, new.at)
         result = replace(result, replaces_worker=is_worker)
     if new.state == "running" and (verdict := explain_stranded(view, service, new.services[name])):
-        return _fail(result, verdict, new.at)
+        return record_failure(result, verdict, new.at)
     return result if name in list_changed(new) else _note_running(view, result, service, new.services[name])
 
 
@@ -229,7 +229,7 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
                 number = last.number if name in released else result.deployment
                 groups.setdefault(number, []).append((service, result.since))
             elif result.state == SUCCEEDED and result.route:
-                yield name, _note_route(result, service)
+                yield name, note_route(result, service)
         else:
             yield name, _judge_replaced(view, stack, name, service, now)
     # A service that runs its release has not undone it, so any rollback of its own concerned a later change.
@@ -250,14 +250,14 @@ def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None
     is_pending = result.state == PENDING
     is_own = is_pending or result.deployment == stack.deployments[-1].number
     if service is not None and is_pending and was_undone(service, result.since):
-        return _fail(result, explain_undone(view, service, now), now)
+        return record_failure(result, explain_undone(view, service, now), now)
     may_fail = is_own and result.state != FAILED
     if (
         service is not None
         and may_fail
         and (verdict := explain_return(view, stack, service, result.since, now))
     ):
-        return _fail(result, verdict, now)
+        return record_failure(result, verdict, now)
     if not is_pending:
         return result
     if service is not None and result.reason == StateReason.RUNNING:
@@ -280,19 +280,19 @@ def _decide(
     if verdict.doubt and not has_no_replicas(deployed.spec):
         passed = result if result.lacks_evidence else replace(blank, state=UNPROVEN, message=verdict.doubt)
     else:
-        passed = _note_route(replace(blank, state=SUCCEEDED, has_run_steadily=verdict.is_steady), service)
+        passed = note_route(replace(blank, state=SUCCEEDED, has_run_steadily=verdict.is_steady), service)
     if result.state == FAILED:
         return passed if _has_recovered(result, verdict, now, is_rotated=is_rotated) else result
     if result.state == SUCCEEDED:
         if is_rotated or service.job is not None:
             return result
         if not verdict.failure and verdict.doubt != EXITED:
-            return blank if _has_exited_early(verdict) else _note_route(result, service)
+            return blank if _has_exited_early(verdict) else note_route(result, service)
     if not verdict.failure:
         return _note_obstacle(result, verdict) if verdict.pending and not verdict.doubt else passed
     if is_rotated and deployed.revision_id not in service.unproven_revisions:
         return replace(blank, state=UNPROVEN)
-    return _fail(blank, verdict, now)
+    return record_failure(blank, verdict, now)
 
 
 def _has_exited_early(verdict: DeploymentVerdict) -> bool:
@@ -314,13 +314,13 @@ def _note_obstacle(result: ServiceResult, verdict: DeploymentVerdict) -> Service
     return replace(result, message=verdict.obstacle, cause=cause)
 
 
-def _note_route(result: ServiceResult, service: Service) -> ServiceResult:
+def note_route(result: ServiceResult, service: Service) -> ServiceResult:
     """Errors that only warn leave a success, but the next release is compared with it."""
     route = route_errors.get_broken_route(service)
     return replace(result, cause=Cause.ROUTE_ERRORS.value if route else "", route=route)
 
 
-def _fail(result: ServiceResult, verdict: DeploymentVerdict, now: int) -> ServiceResult:
+def record_failure(result: ServiceResult, verdict: DeploymentVerdict, now: int) -> ServiceResult:
     return replace(
         result,
         state=FAILED,

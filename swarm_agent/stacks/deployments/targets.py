@@ -32,7 +32,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import history, inference
+from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
 from swarm_agent.stacks.deployments.results import (
     get_results,
@@ -133,8 +133,6 @@ def list_protected(stack: Stack) -> list[Deployment]:
     kept = [one for one in reversed(stack.deployments) if one.services]
     decided = (one for one in kept if all(result.state != PENDING for result in get_results(one).values()))
     good = [one for one in decided if _find_defect(stack, one) is None]
-    if good and good[0] is stack.deployments[-1] and not get_results(good[0]):
-        return good[:2]  # an older record shows a failure only once it is replaced
     proven = [one for one in good if _is_proven(stack, one)]
     numbers = {one.number for one in (*good[:1], *proven[:1])}
     numbers.update(one.returns_to for one in kept if one.state == "running")
@@ -214,7 +212,9 @@ def _has_never_worked(stack: Stack, deployment: Deployment, name: str) -> bool:
         return False
     earlier = (one for one in reversed(stack.deployments) if one.number < deployment.number and one.services)
     results = (one.services[name].result for one in takewhile(lambda one: name in one.services, earlier))
-    return all(one is not None and one.state != SUCCEEDED for one in results)  # an older record has none
+    return all(
+        one is not None and one.state != SUCCEEDED for one in results
+    )  # one without a result may have worked
 
 
 def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
@@ -223,10 +223,8 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
         return _Defect(_Effect.RESTORES_FAILED, f"never started {held[0]}")
     if history.has_failed(deployment):
         return _Defect(_Effect.RESTORES_FAILED, "has failed")
-    if stored := get_results(deployment):
-        doubtful = {name: stored[name] for name, _ in _list_doubtful(stack, deployment)}
-    else:
-        doubtful = inference.list_inherited_failures(stack, deployment)
+    stored = get_results(deployment)
+    doubtful = {name: stored[name] for name, _ in _list_doubtful(stack, deployment)}
     latest, defects = get_results(stack.deployments[-1]), []
     for name, result in doubtful.items():
         stays = name in latest and latest[name].deployment == result.deployment

@@ -1,8 +1,8 @@
-"""Cause codes are stored, and agree with the sentences from which old records get theirs."""
+"""Cause codes are stored, and agree with the sentences beside them."""
 
 import asyncio
 
-from swarm_agent.core.objects.causes import decoder
+from swarm_agent.core.migrations import causes
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from tests.lib.fake_engine import Program
 from tests.lib.sim_checks import ClusterChecks
@@ -13,26 +13,24 @@ RELEASES = {
     "crashes:1": Program(listens_after_s=1e9, runs_s=0.5, exit_code=3),
     "silent:1": Program(listens_after_s=1e9),
 }
+CONVERSIONS = {Task: causes.convert_task, Node: causes.convert_node, Service: causes.convert_update}
 
 
-def list_codes(row):
-    """Return pairs of a stored code and what the decoder makes of its sentence."""
-    if isinstance(row, Task):
-        return [(row.status.message_code, decoder.decode_task_message(row.status.message))]
-    if isinstance(row, Node):
-        return [(row.status.message_code, decoder.decode_node_message(row.status.message))]
-    if isinstance(row, Service) and (status := row.update_status):
-        decoded = decoder.decode_update(status.message)
-        assert status.stored_cause in (None, decoded)
-        return [(status.stored_cause.code if status.stored_cause else "", decoded.code)]
-    return []
+def get_code(row):
+    """Return a row's code. Its sentence must need no conversion."""
+    if type(row) not in CONVERSIONS:
+        return ""
+    assert CONVERSIONS[type(row)](None, row, 0) == row
+    if not isinstance(row, Service):
+        return row.status.message_code
+    return row.update_status.cause.code if row.update_status else ""
 
 
 def test_codes_are_stored_with_their_sentences():
     seen = set()
 
     def record(_index, changes):
-        seen.update(pair for change in changes for pair in list_codes(change.new) if any(pair))
+        seen.update(get_code(change.new) for change in changes)
 
     async def release(c, image):
         await c.set_image("web", image)
@@ -61,5 +59,4 @@ def test_codes_are_stored_with_their_sentences():
     with simulation(1) as sim:
         sim.loop.after_step = ClusterChecks(sim.cluster)
         sim.run(story(sim.cluster))
-    causes = ("task_ended", "not_listening", "heartbeat_failure")
-    assert seen == {(cause, cause) for cause in causes}
+    assert seen == {"", "task_ended", "not_listening", "heartbeat_failure"}

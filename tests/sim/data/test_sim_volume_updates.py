@@ -4,9 +4,11 @@ import asyncio
 import math
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.data.placement import update_volumes
+from swarm_agent.core.store import Group, Put
+from swarm_agent.data import migrations
 from tests.lib.sim_cluster import service_spec
 from tests.sim.data.backups.test_sim_volume_lookup import STOP, start
 from tests.sim.data.test_sim_volumes import simulate
@@ -106,14 +108,19 @@ def test_paused_update_resumes_without_the_lost_revision(action):
 
 
 @slow
-def test_deployment_resumes_an_update_that_an_earlier_release_has_paused(monkeypatch):
-    monkeypatch.setattr(update_volumes, "waits_for_volume", lambda *_: False)
-
+def test_update_that_an_earlier_release_has_paused_resumes_after_its_conversion():
     async def scenario(world):
         await pause(world)
+        leader, service = world.cluster.leader(), get_service(world)
+        status = replace(service.update_status, awaits_volume=False, stored_cause=None)
+        converted = migrations.convert_paused_update(
+            world.cluster.store, replace(service, update_status=status), 0
+        )
+        assert converted.update_status.awaits_volume
+        await leader.process.run(
+            leader.manager.replica.propose((Group("", (Put(converted, service.version),)),))
+        )
         await restore(world)
-        await asyncio.sleep(10)
-        assert await deploy(world, "web:1")
         await world.settle()
         await world.until("it completes", lambda: get_service(world).update_status.state == "completed")
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.core.network.model import view_parts
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
@@ -141,7 +142,9 @@ def test_session_that_outlives_the_loss_of_its_node_stops_no_task():
     async def story(c):
         await create(c, image="late:1", patience_s=60)
         (old,) = c.running("web")
-        down = NodeStatus(state=NodeState.DOWN, message=HEARTBEAT_FAILURE)
+        down = NodeStatus(
+            state=NodeState.DOWN, message=HEARTBEAT_FAILURE, message_code=Cause.HEARTBEAT_FAILURE
+        )
         dispatcher = c.leader().manager.replica.leadership.dispatcher
         await dispatcher.change_node(old.node_id, lambda node: replace(node, status=down))
         await asyncio.sleep(15)

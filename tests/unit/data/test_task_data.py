@@ -7,6 +7,7 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler import capacity
 from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.records import Reason
+from swarm_agent.data import migrations
 from swarm_agent.data.api import volume_views
 from swarm_agent.data.findings import volumes
 from swarm_agent.data.map import other_copies, task_data
@@ -84,12 +85,14 @@ def test_one_off_task_follows_a_move_after_its_creation(world, moved_at, count):
 
 
 @pytest.mark.parametrize(
-    ("claim", "snapshots", "successor"),
-    [({}, {}, "n1"), ({}, None, ""), ({"pending": False}, {}, ""), ({"confirmed": True}, {}, "")],
+    ("claim", "snapshots", "ends"),
+    [({}, {}, True), ({}, None, False), ({"pending": False}, {}, False), ({"confirmed": True}, {}, False)],
 )
-def test_earlier_choice_of_an_empty_volume_ends_its_replicated_history(world, claim, snapshots, successor):
+def test_earlier_choice_of_an_empty_volume_ends_its_replicated_history(world, claim, snapshots, ends):
     world.claim(world.declare("db", "a", STANDBYS), "a", "n1")
     world.edit(*world.store.volume_claims.all(), **{"pending": True, "confirmed": False} | claim)
     volume = world.record("a", "n1", snapshots)
     world.describe("n1", volumes=())
-    assert task_data.find_successor(world.store, volume) == successor
+    converted = migrations.convert_choice(world.store, volume, 1)
+    assert converted.epoch == volume.epoch + ends
+    assert converted.replicated == (volume.replicated and not ends)

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from swarm_agent.core.dispatcher.assignments import assignment
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import UserError
+from swarm_agent.data import migrations
 from swarm_agent.data.map import claims
 from swarm_agent.data.operations import operations, selection
 from swarm_agent.wiring.dispatcher import DISPATCHER
@@ -29,9 +30,12 @@ def list_kept(swarm):
 
 
 def point_claim_at(swarm, node, **fields):
-    """Store what an earlier release may have left, and let a new leader find it."""
+    """Store what an earlier release may have left, and let a new leader convert it."""
     (claim,) = swarm.store.volume_claims.by("volume", "data")
     swarm.write(replace(claim, current=claims.make_copy(swarm.store, node), used_at=swarm.now, **fields))
+    for volume in list(swarm.store.volumes.all()):
+        swarm.write(migrations.convert_choice(swarm.store, volume, swarm.now))
+        assert migrations.convert_choice(swarm.store, swarm.volume, swarm.now) == swarm.volume
     swarm.new_leader()
     swarm.advance(60)
 
@@ -136,17 +140,25 @@ def test_choice_that_an_earlier_release_has_not_applied_is_completed(swarm, labe
     assert list_kept(swarm)["n3"] == "diverged"
 
 
-def test_unapplied_choice_waits_for_a_running_operation(swarm):
+def test_unapplied_choice_ends_a_running_operation(swarm):
     swarm.start(MOVES)
     swarm.move("n3")
     swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
     point_claim_at(swarm, "n2", pending=True, confirmed=False)
-    index = swarm.store.index
-    swarm.advance(600)
-    assert swarm.store.index == index
-    swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True)))
+    assert swarm.volume.results["prune"].error == "an operator has chosen another copy"
     swarm.advance(60)
     assert swarm.hosts() == [swarm.volume.owner] == ["n2"]
+
+
+def test_step_of_an_earlier_release_gets_a_deadline(swarm):
+    swarm.start(MOVES)
+    swarm.move("n3")
+    swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
+    begun = swarm.volume.operation
+    old = operations.update(swarm.volume, replace(begun, deadline=0))
+    converted = migrations.convert_deadlines(swarm.store, old, begun.started_at + 7)
+    assert converted.operation == replace(begun, deadline=begun.deadline + 7)
+    assert migrations.convert_deadlines(swarm.store, converted, 0) == converted
 
 
 def test_pinned_record_overrules_a_stale_claim(swarm):

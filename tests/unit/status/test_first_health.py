@@ -23,7 +23,7 @@ def c():
     return cluster
 
 
-def create_unhealthy(c, name, labels=None, code="", started_at=0):
+def create_unhealthy(c, name, labels=None, code="unhealthy", started_at=0):
     spec = a_spec()
     template = replace(spec.task_template, networks=(NetworkAttachmentConfig(target="net"),))
     service_id = c.create(replace(spec, name=name, labels=labels or {}, task_template=template))

@@ -17,7 +17,6 @@ from swarm_agent.core.control.scheduler.usage import bare
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.network.model.plan import is_ipv4
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.core.objects.errors import (
@@ -57,7 +56,7 @@ async def attach(backend: Leader, command: AttachContainer) -> Response:
 
 
 def _get_cause(attachment: Attachment) -> str:
-    return attachment.refused_code or decoder.decode_refusal(attachment.refused)
+    return attachment.refused_code
 
 
 async def _allocate(backend: Leader, id_: str, command: AttachContainer, *, exhausted: bool) -> Attachment:

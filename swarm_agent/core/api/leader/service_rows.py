@@ -136,7 +136,7 @@ def updated(
     )
     if backend.store.feature_level >= features.LEVEL_11:
         changed = private_ports.remember_addresses(now, changed)
-    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed, auth), image_paths)
+    changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -167,7 +167,7 @@ def back_to(
         tracked=dealt_with(view, spec),
         update_status=None if defaults.is_job(spec) else status,
     )
-    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed))
+    changed = kept_paths.record_change(view, now, assign_logins(now, changed))
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)

@@ -310,7 +310,7 @@ def _roll_back(p: Transaction, service: Service, before: Revision, cause: Update
             stored_cause=cause,
         ),
     )
-    p.put(assign_logins(p.view, service, restored))
+    p.put(assign_logins(service, restored))
     p.more(Key(KeyKind.SERVICE, service.id))
 
 

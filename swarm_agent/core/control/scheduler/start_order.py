@@ -16,7 +16,6 @@ from __future__ import annotations
 from swarm_agent.core.control import impairment, slot_volumes
 from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.labels.options import options
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -59,10 +58,8 @@ def get_stated_order(spec: ServiceSpec, *, back: bool = False) -> str:
     """Return the order that the user has chosen, or "". ``filled_values`` describes stored defaults."""
     config, record = spec.rollback_config if back else spec.update_config, spec.defaulted
     order = (config and config.order) or ""
-    if order != START_FIRST:
+    if order != START_FIRST or record is None:
         return order
-    if record is None:
-        return "" if is_recommended(spec) and may_start_first(spec) else order
     return "" if (record.rollback_order if back else record.update_order) else order
 
 

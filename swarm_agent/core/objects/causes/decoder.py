@@ -1,8 +1,7 @@
-"""Reads the sentences of released versions. No other module may compare or split our own sentences.
+"""Reads sentences that have no code beside them. No other module may compare or split our own sentences.
 
-They come from records that were written below feature level 11, and from older nodes and agents. The words
-are repeated here instead of imported, because what a release has written never changes.
-Each ``decode`` function returns an empty result for a sentence without a known cause.
+``core.migrations.causes`` reads those of old rows. Each ``decode`` function returns an empty result for a
+sentence without a known cause.
 """
 
 from __future__ import annotations
@@ -11,28 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
+from swarm_agent.core.objects.causes.codes import Cause
 
-_TASK_MESSAGES = {
-    "task rejected by constraint enforcer": Cause.CONSTRAINT,
-    "the node cannot run tasks": Cause.NODE_FAULT,
-    "the node lacks what the task needs": Cause.NODE_UNFIT,
-}
-_OUT_OF_MEMORY = re.compile(r"task: non-zero exit \(\d+\): out of memory")
-_UNHEALTHY = re.compile(r"(?:task: non-zero exit \(\d+\): )?dockerexec: unhealthy container")
 _PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
-
-_UPDATE_STOP = re.compile(
-    r"(?:rollback completed; )?(?:update paused|rollback paused|update rolled back) "
-    r"(?:due to failure or early termination of task (?P<task>[^\s,]+).*"
-    r"|because (?P<detail>.*?)(?:, and cannot be rolled back: .*)?)",
-    re.DOTALL,
-)
-_UPDATE_DETAILS = (
-    (re.compile(r"no node takes task ([^\s:]+)"), Cause.NO_NODE),
-    (re.compile(r"task (\S+) is still waiting for port"), Cause.NOT_LISTENING),
-    (re.compile(r"task (\S+) made no progress within"), Cause.NO_PROGRESS),
-)
 
 _READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
 _BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
@@ -46,49 +26,8 @@ _API_ERRORS = (
 )
 
 
-def decode_task_message(message: str) -> str:
-    if message.startswith("waiting for port"):
-        return Cause.NOT_LISTENING
-    if "the pull makes no progress" in message:
-        return Cause.PULL_STALLED
-    return _TASK_MESSAGES.get(message, "")
-
-
 def decode_task_error(error: str) -> str:
-    if error.startswith("the health check fails"):
-        return Cause.CHECK_FAILED
-    if _UNHEALTHY.match(error):
-        return Cause.UNHEALTHY
-    if _OUT_OF_MEMORY.match(error):
-        return Cause.OUT_OF_MEMORY
     return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""
-
-
-def decode_reason(text: str) -> str:
-    """Return the cause in the reason why a task has no node."""
-    return Cause.VOLUME_HELD if "is held for an operation" in text else ""
-
-
-def decode_volume_names(warning: str) -> tuple[str, ...]:
-    """Return the volumes in the warning of a task that has an empty or older copy."""
-    return tuple(dict.fromkeys(re.findall(r'"([^"]+)"', warning)))
-
-
-def decode_update(message: str) -> UpdateCause:
-    if message == "paused on request":
-        return UpdateCause(code=Cause.REQUESTED)
-    if (stop := _UPDATE_STOP.fullmatch(message)) is None:
-        return UpdateCause()
-    if stop["task"]:
-        return UpdateCause(code=Cause.TASK_ENDED, task_id=stop["task"])
-    for pattern, code in _UPDATE_DETAILS:
-        if found := pattern.match(stop["detail"]):
-            return UpdateCause(code=code, task_id=found[1], detail=stop["detail"])
-    return UpdateCause(code=Cause.DEPENDENCY, detail=stop["detail"])
-
-
-def decode_node_message(message: str) -> str:
-    return Cause.HEARTBEAT_FAILURE if message == "heartbeat failure" else ""
 
 
 def decode_refusal(text: str) -> str:
@@ -111,11 +50,6 @@ def _decode_api_error(message: str) -> str:
 
 def reports_missing_image(task_error: str) -> bool:
     return "No such image: " in task_error  # the text of Docker
-
-
-def reports_damage(backup_error: str) -> bool:
-    """Whether a backup failed because of its repository's check. Damage has a field from level 10 on."""
-    return " is damaged: " in backup_error
 
 
 def split_task_message(message: str) -> tuple[str, str]:
@@ -148,7 +82,7 @@ def decode_ready_status(message: str) -> int | None:
 
 
 def decode_release_failure(text: str) -> tuple[str, str]:
-    """Return the cause and the route's URL in the failure or warning of a deployment without results."""
+    """Return the cause and the route's URL in the failure or warning of a deployment."""
     if found := _BLAMED_ROUTE.search(text):
         return Cause.ROUTE_ERRORS, found[1]
     return "" if decode_ready_status(text) is None else Cause.READY_PATH, ""

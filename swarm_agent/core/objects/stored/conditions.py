@@ -1,7 +1,6 @@
 """Conditions of a node: the ways in which a host can be impaired while its agent still sends heartbeats.
 
-A condition is present only while it is true. Below feature level 6, and in older releases, a description
-has the two texts ``trouble`` and ``manager_trouble`` instead.
+A condition is present only while it is true.
 """
 
 from __future__ import annotations
@@ -72,23 +71,3 @@ def sort(conditions: Iterable[NodeCondition]) -> tuple[NodeCondition, ...]:
     """Return one condition of each type, the last one given, in the order of ``TYPES``."""
     by_type = {one.type: one for one in conditions}
     return (*(by_type.pop(known) for known in TYPES if known in by_type), *by_type.values())
-
-
-def encode_legacy(conditions: Iterable[NodeCondition]) -> tuple[str, str]:
-    """Return ``trouble`` and ``manager_trouble``. The first names its type, unless it is the original one."""
-    tasks = manager = ""
-    for one in conditions:
-        if one.type == MANAGER_FAILED:
-            manager = one.message
-        elif get_effect(one).blocks_tasks and not tasks:
-            tasks = one.message if one.type == STATE_DISK else f"{one.type}: {one.message}"
-    return tasks, manager
-
-
-def decode_legacy(tasks: str, manager: str) -> tuple[NodeCondition, ...]:
-    """Return the conditions that ``trouble`` and ``manager_trouble`` stand for."""
-    type_, _, message = tasks.partition(": ")
-    if type_ not in TYPES or not TYPES[type_].blocks_tasks:
-        type_, message = STATE_DISK, tasks
-    found = ((type_, message), (MANAGER_FAILED, manager))
-    return tuple(NodeCondition(type=type_, message=message) for type_, message in found if message)

@@ -37,7 +37,7 @@ from swarm_agent.core.objects.spec.specs import (
     TaskTemplate,
 )
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
-from swarm_agent.core.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
+from swarm_agent.core.objects.stored.conditions import NodeCondition, get_effect
 from swarm_agent.core.objects.stored.departure_records import Departure
 from swarm_agent.core.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
 from swarm_agent.core.objects.stored.host_name_records import SlotHostName
@@ -223,8 +223,9 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     trust_root: str = ""  # ``RootCA.digest`` of the root that it trusts
     agent_version: str = ""
     held_ports: tuple[HeldPort, ...] = ()  # sorted by protocol and number
-    conditions: tuple[NodeCondition, ...] = ()  # feature level 6; read ``Node.conditions``
-    trouble: str = ""  # these two stand for the conditions below that level
+    conditions: tuple[NodeCondition, ...] = ()
+    # Only ``core.migrations`` reads these two. Without them, a snapshot would drop them from unconverted rows.
+    trouble: str = ""
     manager_trouble: str = ""
     subnets: tuple[HostSubnet, ...] = ()  # subnets that the host itself uses, sorted
     addresses: tuple[str, ...] = ()  # IPv4 addresses at which others reach the host, sorted
@@ -261,9 +262,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     @property
     def is_silent(self) -> bool:
         """Whether the node is down because its heartbeats stopped, so its tasks may still run."""
-        return self.state == NodeState.DOWN and (
-            (self.message_code or decoder.decode_node_message(self.message)) == Cause.HEARTBEAT_FAILURE
-        )
+        return self.state == NodeState.DOWN and self.message_code == Cause.HEARTBEAT_FAILURE
 
 
 class Node(Record, frozen=True, kw_only=True, tag="node"):
@@ -287,10 +286,7 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
     @property
     def conditions(self) -> tuple[NodeCondition, ...]:
         """What impairs the node. Those of a node that is down are the last ones known."""
-        about = self.description
-        if about.conditions or not (about.trouble or about.manager_trouble):
-            return about.conditions
-        return decode_legacy(about.trouble, about.manager_trouble)
+        return self.description.conditions
 
     def get_condition(self, type_: str) -> NodeCondition | None:
         return next((one for one in self.conditions if one.type == type_), None)
@@ -359,7 +355,7 @@ class UpdateStatus(Part, frozen=True, kw_only=True):
 
     @property
     def cause(self) -> UpdateCause:
-        return self.stored_cause or decoder.decode_update(self.message)
+        return self.stored_cause or UpdateCause()
 
 
 class JobStatus(Part, frozen=True, kw_only=True):
@@ -432,7 +428,7 @@ class TaskStatus(Part, frozen=True, kw_only=True):
 
     @property
     def cause(self) -> str:
-        return self.message_code or decoder.decode_task_message(self.message)
+        return self.message_code
 
     @property
     def err_cause(self) -> str:
@@ -454,7 +450,7 @@ class Reason(Part, frozen=True, kw_only=True):
 
     @property
     def cause(self) -> str:
-        return self.cause_code or decoder.decode_reason(self.text)
+        return self.cause_code
 
 
 class Task(Record, frozen=True, kw_only=True, tag="task"):

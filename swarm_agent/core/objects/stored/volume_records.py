@@ -186,7 +186,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     source: str = ""  # move, failover: the node to return to if the task cannot start
     failures: int = 0  # of the attempts just before this one
     omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out
-    deadline: int = 0  # of the current step; 0 in records of earlier releases
+    deadline: int = 0  # of the current step
     started_at: int = 0
     finished_at: int = 0
 

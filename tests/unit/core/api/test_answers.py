@@ -13,6 +13,7 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceSpec,
     TaskTemplate,
 )
+from swarm_agent.core.objects.stored.conditions import MANAGER_FAILED
 from swarm_agent.core.objects.stored.records import (
     ContainerStatus,
     Network,
@@ -25,6 +26,7 @@ from swarm_agent.core.objects.stored.records import (
     UpdateStatus,
     VirtualAddress,
 )
+from tests.lib.direct_log import make_conditions
 from tests.lib.subnets import a_subnet
 from tests.unit.core.api.backend_double import NODE_ID, House, a_node, play, replace
 from tests.unit.core.api.engine_double import Call
@@ -58,7 +60,9 @@ def test_the_shape_of_a_node(tmp_path: Path) -> None:
             "Reachability": "unreachable",
             "Addr": "10.0.0.3:2377",
         }
-        sick = NodeDescription(hostname="s", manager_trouble="damaged log: segment 1, byte 7")
+        sick = NodeDescription(
+            hostname="s", conditions=make_conditions(MANAGER_FAILED, "damaged log: segment 1, byte 7")
+        )
         home.backend.put(
             a_node("d" * 25, "s", role="manager", manager_addr="10.0.0.4:2377", description=sick)
         )

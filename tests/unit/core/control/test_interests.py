@@ -30,6 +30,7 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceMode,
 )
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.core.objects.stored.conditions import STATE_DISK
 from swarm_agent.core.objects.stored.departure_records import Departure
 from swarm_agent.core.objects.stored.deployment_records import ContentRef
 from swarm_agent.core.objects.stored.host_name_records import SlotHostName
@@ -58,6 +59,7 @@ from swarm_agent.core.objects.stored.records import (
 from swarm_agent.core.store import Change, Delete, Group
 from swarm_agent.core.store.tables import INDEXES
 from swarm_agent.wiring.control import CONTROL
+from tests.lib.direct_log import make_conditions
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -143,7 +145,12 @@ def back_off(world: World) -> None:
 
 
 def set_trouble(world: World, text: str) -> None:
-    world.set_node("n1", description=replace(world.cluster.node("n1").description, trouble=text))
+    world.set_node(
+        "n1",
+        description=replace(
+            world.cluster.node("n1").description, conditions=make_conditions(STATE_DISK, text)
+        ),
+    )
 
 
 def on(world: World, node: str) -> set[str]:

@@ -21,8 +21,10 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceSpec,
     UpdateConfig,
 )
+from swarm_agent.core.objects.stored.conditions import STATE_DISK
 from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.core.store import Delete, Group
+from tests.lib.direct_log import make_conditions
 from tests.lib.model_cluster import GiB, ModelCluster
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec
@@ -116,7 +118,7 @@ def test_a_node_in_trouble_keeps_its_tasks_gets_no_new_ones_and_says_why(cluster
 
     def trouble(text: str) -> None:
         node = cluster.node("n1")
-        told = msgspec.structs.replace(node.description, trouble=text)
+        told = msgspec.structs.replace(node.description, conditions=make_conditions(STATE_DISK, text))
         cluster.write(msgspec.structs.replace(node, description=told))
 
     trouble("No space left on device: /state")

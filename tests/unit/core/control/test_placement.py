@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from swarm_agent.core.control.scheduler.rejections import explain
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import UNFIT
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -301,7 +302,13 @@ def test_a_node_where_it_keeps_failing_comes_last_for_five_minutes(desk: Schedul
 def test_a_node_that_lacks_something_comes_last_at_once(desk: SchedulerFixture) -> None:
     desk.service("web")
     (task,) = desk.tasks("web")
-    status = replace(task.status, state=TaskState.REJECTED, message=UNFIT, finished_at=desk.now)
+    status = replace(
+        task.status,
+        state=TaskState.REJECTED,
+        message=UNFIT,
+        message_code=Cause.NODE_UNFIT,
+        finished_at=desk.now,
+    )
     desk.write(replace(task, node_id="n1", status=status))
     assert nodes(desk.place("web", 4)) == ["n2", "n2", "n3", "n3"]
 

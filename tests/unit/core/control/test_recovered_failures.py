@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import NODE_FAULT
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -30,7 +31,13 @@ def shut_host_down(c, task):
 
 
 def restart_engine(c, task):
-    status = replace(task.status, state=TaskState.FAILED, message=NODE_FAULT, finished_at=c.now)
+    status = replace(
+        task.status,
+        state=TaskState.FAILED,
+        message=NODE_FAULT,
+        message_code=Cause.NODE_FAULT,
+        finished_at=c.now,
+    )
     c.write(replace(task, status=status))
 
 

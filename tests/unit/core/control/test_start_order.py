@@ -81,8 +81,6 @@ def test_order_that_an_earlier_deployment_stored_as_a_default_gives_way_to_data(
     assert list_orders(store()) == [START, START]
     assert list_orders(store(mounts=[DATA])) == [STOP, STOP]
     assert list_orders(store(), ("/data",)) == [STOP, STOP]
-    without_record = replace(store(labels={**ROUTE, "swarm-agent.defaults": "recommended"}), defaulted=None)
-    assert list_orders(without_record, ("/data",)) == [STOP, STOP]
 
 
 @pytest.mark.parametrize("insert_defaults", [False, True])

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.dispatcher import assignments
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import (
@@ -23,7 +24,7 @@ SERVICE = Service(id="s", spec=ServiceSpec(name="web"))
 REVISION = Revision(id="s.1", service_id="s", template=TaskTemplate())
 OLD = make_task("old", desired_state=TaskState.SHUTDOWN, displaced=True)
 NEW = make_task("new", TaskState.PREPARING, node_id="n2")
-SILENT = NodeStatus(state=NodeState.DOWN, message=HEARTBEAT_FAILURE)
+SILENT = NodeStatus(state=NodeState.DOWN, message=HEARTBEAT_FAILURE, message_code=Cause.HEARTBEAT_FAILURE)
 
 
 def make_store(*changed):

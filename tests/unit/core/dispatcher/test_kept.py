@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.core.dispatcher import assignments
 from swarm_agent.core.dispatcher.view_fields import select_of_node
-from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import EndpointSpec, NodeSpec, PortConfig, ServiceSpec
 from swarm_agent.core.objects.stored.records import (
@@ -28,7 +28,7 @@ PORT = PortConfig(protocol="tcp", target_port=8080, published_port=80, publish_m
 
 
 def node(
-    name: str, number: int, state: NodeState = NodeState.READY, message: str = "", *, fenced: bool = False
+    name: str, number: int, state: NodeState = NodeState.READY, code: str = "", *, fenced: bool = False
 ) -> Node:
     return Node(
         id=name,
@@ -36,7 +36,7 @@ def node(
         spec=NodeSpec(),
         description=NodeDescription(hostname=name),
         data_addr=f"192.0.2.{number}",
-        status=NodeStatus(state=state, message=message, fenced=fenced),
+        status=NodeStatus(state=state, message_code=code, fenced=fenced),
     )
 
 
@@ -73,7 +73,7 @@ def told(*rows: AnyRecord) -> tuple[tuple[str, ...], tuple[str, ...], list[str]]
     return port.backends, port.draining, [e.task_id for e in view.endpoints if e.ready]
 
 
-GONE = node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE)
+GONE = node("n1", 1, NodeState.DOWN, Cause.HEARTBEAT_FAILURE)
 OLD = task("old", "n1", 10, TaskState.SHUTDOWN)
 DISPLACED = msgspec.structs.replace(OLD, displaced=True)
 
@@ -111,12 +111,12 @@ def test_what_is_scaled_away_goes_also_on_a_silent_node() -> None:
 def test_a_singleton_whose_lease_is_over_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(assignments, "runs_under_lease", lambda store, task: True)
     assert told(GONE, OLD)[0] == ("10.240.4.10",)
-    assert told(node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE, fenced=True), OLD)[0] == ()
+    assert told(node("n1", 1, NodeState.DOWN, Cause.HEARTBEAT_FAILURE, fenced=True), OLD)[0] == ()
 
 
 def test_news_of_a_node_that_matter_to_the_network() -> None:
     ready, down = node("n1", 1), GONE
-    fenced = node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE, fenced=True)
+    fenced = node("n1", 1, NodeState.DOWN, Cause.HEARTBEAT_FAILURE, fenced=True)
     drained = msgspec.structs.replace(ready, spec=NodeSpec(availability="drain"))
     assert len({select_of_node(row) for row in (ready, down, fenced, drained)}) == 4
     assert select_of_node(ready) == select_of_node(node("n1", 1, NodeState.UNKNOWN, "leadership change"))

@@ -14,9 +14,11 @@ import pytest
 from swarm_agent.core.agent.session.session import SessionAgent
 from swarm_agent.core.ca.join_server import ManagerAddress
 from swarm_agent.core.objects.errors import Unavailable
+from swarm_agent.core.objects.stored.conditions import STATE_DISK
 from swarm_agent.core.objects.stored.records import NodeDescription
 from swarm_agent.core.rpc.grpc import Grpc, Redirect
 from swarm_agent.core.rpc.messages import Described, Hello, Trust, Welcome
+from tests.lib.direct_log import make_conditions
 from tests.lib.virtual_loop import VirtualLoop
 from tests.unit.core.manager.test_who_may_call import identity_of
 
@@ -185,13 +187,13 @@ def test_a_description_that_waited_for_a_session_is_not_said_after_a_newer_hello
     async def main() -> None:
         anything: Any = net
         orders: Any = Orders()
-        hello = lambda: Hello(NodeDescription(trouble=troubles[0]), "")  # noqa: E731
+        hello = lambda: Hello(NodeDescription(conditions=make_conditions(STATE_DISK, troubles[0])), "")  # noqa: E731
         known = tuple(ManagerAddress(a, "", a) for a in MANAGERS)
         agent = SessionAgent(orders, lambda: anything, lambda: known, hello, random.Random(7), anything)
-        agent.described(NodeDescription(trouble="full"))
+        agent.described(NodeDescription(conditions=make_conditions(STATE_DISK, "full")))
         task = asyncio.create_task(agent.run())
         await asyncio.sleep(0.01)
-        agent.described(NodeDescription(trouble="full"))
+        agent.described(NodeDescription(conditions=make_conditions(STATE_DISK, "full")))
         troubles.pop(0)
         await asyncio.sleep(20)
         task.cancel()

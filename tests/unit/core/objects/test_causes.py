@@ -41,93 +41,11 @@ def test_released_sentences_are_still_written():
     }
 
 
-@pytest.mark.parametrize(
-    ("message", "cause"),
-    [
-        ("task rejected by constraint enforcer", "constraint"),
-        ("the node cannot run tasks", "node_fault"),
-        ("the node lacks what the task needs", "node_unfit"),
-        ("waiting for port 8000: nothing listens on it", "not_listening"),
-        ("preparing; pulling web:1: the pull makes no progress", "pull_stalled"),
-        ("preparing; pulling web:1", ""),
-        ("started", ""),
-    ],
-)
-def test_task_message_is_decoded(message, cause):
-    assert TaskStatus(message=message).cause == cause
-
-
-@pytest.mark.parametrize(
-    ("error", "cause"),
-    [
-        ("the health check fails (exit code 1): bind source path does not exist", "check_failed"),
-        ("task: non-zero exit (137): out of memory", "out_of_memory"),
-        ("task: non-zero exit (137): out of memory, its limit is 64 MiB", "out_of_memory"),
-        ('invalid mount config for type "bind": bind source path does not exist: /srv', "path_missing"),
-        ("host path /srv is empty, and its disk is not mounted", "path_missing"),
-        ("task: non-zero exit (137)", ""),
-    ],
-)
-def test_task_error_is_decoded(error, cause):
-    assert TaskStatus(err=error).err_cause == cause
-
-
-def test_agent_writes_errors_that_older_managers_decode():
+def test_errors_of_the_agent_are_redacted_and_shortened():
     check = health_of({"Health": {"Log": [{"ExitCode": 1, "Output": "secret"}]}})
-    assert decoder.decode_task_error(check) == Cause.CHECK_FAILED
     assert redact(check) == "the health check fails (exit code 1)"
     killed = end_of({"ExitCode": 137, "OOMKilled": True})
-    assert decoder.decode_task_error(killed) == Cause.OUT_OF_MEMORY
     assert decoder.strip_exit_code(killed, 137) == "out of memory"
-
-
-@pytest.mark.parametrize("action", ["update paused", "rollback paused", "update rolled back"])
-@pytest.mark.parametrize("note", ["", ", and cannot be rolled back: port '80' is already in use"])
-@pytest.mark.parametrize(
-    ("words", "code", "task_id"),
-    [
-        ("due to failure or early termination of task t1", "task_ended", "t1"),
-        ("because task t1 made no progress within 10m", "no_progress", "t1"),
-        ("because no node takes task t1 beside the one it replaces: no suitable node", "no_node", "t1"),
-        ("because no node takes task t1: no suitable node (insufficient resources)", "no_node", "t1"),
-        ("because task t1 is still waiting for port 8000: nothing listens on it", "not_listening", "t1"),
-        ("because it still waits for job migrate after 10m", "dependency", ""),
-        ("because job migrate failed: first line\nsecond line", "dependency", ""),
-    ],
-)
-def test_stopped_update_is_written_and_decoded(action, words, note, code, task_id):
-    cause = UpdateCause(code=code, task_id=task_id, detail=words.partition("because ")[2])
-    message = f"{action} {words}{note}"
-    assert sentences.format_update_stop(action, cause, note) == message
-    assert UpdateStatus(state="paused", message=message).cause == cause
-
-
-@pytest.mark.parametrize(
-    ("message", "code"),
-    [
-        ("paused on request", "requested"),
-        ("rollback completed; update rolled back because task t1 made no progress within 1m", "no_progress"),
-        ("rollback completed", ""),
-        ("update in progress", ""),
-        ("manually requested rollback to revision 2", ""),
-        ("stack shop: rollback of deployment 3", ""),
-    ],
-)
-def test_other_update_message_is_decoded(message, code):
-    assert decoder.decode_update(message).code == code
-
-
-def test_reasons_are_decoded():
-    held = Reason(code="volume", nodes=1, text='volume "data" is held for an operation (move)')
-    assert held.cause == Cause.VOLUME_HELD
-    assert Reason(code="volume", nodes=1, text='volume "data" has not been created yet').cause == ""
-    warning = 'volume "a" is on node n3, so the task starts without it on n1; copy of volume "b" in use on n1'
-    assert decoder.decode_volume_names(warning) == ("a", "b")
-
-
-def test_only_missed_heartbeats_make_a_node_silent():
-    assert NodeStatus(state=NodeState.DOWN, message="heartbeat failure").is_silent
-    assert not NodeStatus(state=NodeState.DOWN, message="the node left the swarm").is_silent
 
 
 @pytest.mark.parametrize(
@@ -155,8 +73,6 @@ def test_error_has_the_words_that_older_clients_decode(error):
 
 
 def test_remaining_texts_are_decoded():
-    assert decoder.reports_damage("repository s3:bucket is damaged: pack is missing")
-    assert not decoder.reports_damage("repository s3:bucket is locked")
     assert decoder.split_task_message("started; warning: a; b") == ("started", "warning: a; b")
     assert decoder.summarize_manager_failure("cannot write: the disk is full") == "cannot write"
 

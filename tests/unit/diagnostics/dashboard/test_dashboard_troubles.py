@@ -11,11 +11,14 @@ from typing import Any
 import pytest
 
 from swarm_agent.cli.dashboard import PAGES
+from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.core.objects.stored.conditions import MANAGER_FAILED, STATE_DISK
 from swarm_agent.core.objects.stored.records import HeldPort, Task, UpdateStatus
 from swarm_agent.diagnostics.leader.doctor import Diagnosis
 from swarm_agent.status.findings import finding
+from tests.lib.direct_log import make_conditions
 from tests.unit.core.api.backend_double import House, play, replace
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create, image, update, with_nodes
 from tests.unit.diagnostics.dashboard.test_dashboard import raw
@@ -40,7 +43,15 @@ def ended(home: House, task: Task, err: str) -> None:
 async def down(home: House) -> None:
     row = node(home, "host3")
     home.backend.put(
-        replace(row, status=replace(row.status, state=NodeState.DOWN, message="heartbeat failure"))
+        replace(
+            row,
+            status=replace(
+                row.status,
+                state=NodeState.DOWN,
+                message="heartbeat failure",
+                message_code=Cause.HEARTBEAT_FAILURE,
+            ),
+        )
     )
 
 
@@ -64,7 +75,9 @@ async def a_bad_image(home: House) -> None:
     )
     ended(home, task, "No such image: web:2")
     status = UpdateStatus(
-        state="paused", message=f"update paused due to failure or early termination of task {task.id}"
+        state="paused",
+        message=f"update paused due to failure or early termination of task {task.id}",
+        stored_cause=UpdateCause(code=Cause.TASK_ENDED, task_id=task.id),
     )
     home.backend.put(replace(home.backend.store.services.get(service.id), update_status=status))
 
@@ -75,7 +88,7 @@ async def a_crash_loop(home: House) -> None:
 
 
 async def a_full_disk(home: House) -> None:
-    told(home, "host2", trouble="the disk of /var/lib/swarm-agent is full")
+    told(home, "host2", conditions=make_conditions(STATE_DISK, "the disk of /var/lib/swarm-agent is full"))
 
 
 async def a_port(home: House) -> None:
@@ -86,7 +99,7 @@ async def a_port(home: House) -> None:
 
 async def a_broken_manager(home: House) -> None:
     row = node(home, "host2")
-    about = replace(row.description, manager_trouble="log: segment 3 is damaged")
+    about = replace(row.description, conditions=make_conditions(MANAGER_FAILED, "log: segment 3 is damaged"))
     home.backend.put(replace(row, role="manager", spec=replace(row.spec, role="manager"), description=about))
 
 

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.examination import Examination, PathReport, Trouble
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -27,7 +28,12 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceMode,
     ServiceSpec,
 )
-from swarm_agent.core.objects.stored.conditions import NETWORK_UNAVAILABLE, NodeCondition
+from swarm_agent.core.objects.stored.conditions import (
+    MANAGER_FAILED,
+    NETWORK_UNAVAILABLE,
+    STATE_DISK,
+    NodeCondition,
+)
 from swarm_agent.core.objects.stored.records import (
     AnyRecord,
     Cluster,
@@ -52,6 +58,7 @@ from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.diagnostics.findings.doctor import _managers, find_in_nodes, findings
 from swarm_agent.status.findings import CODES, Finding, finding
 from swarm_agent.wiring.control import CONTROL
+from tests.lib.direct_log import make_conditions
 from tests.lib.subnets import a_subnet
 
 NOW = 1000 * SECOND
@@ -121,7 +128,12 @@ def test_a_healthy_swarm_has_no_findings() -> None:
 
 
 WAITING = replace(TASK, node_id="", networks=(), status=TaskStatus(state=TaskState.PENDING))
-DOWN = replace(NODES[1], status=NodeStatus(state=NodeState.DOWN, message="heartbeat failure"))
+DOWN = replace(
+    NODES[1],
+    status=NodeStatus(
+        state=NodeState.DOWN, message="heartbeat failure", message_code=Cause.HEARTBEAT_FAILURE
+    ),
+)
 CROWD = tuple(
     replace(TASK, id=f"t{n}", networks=(NetworkAddress(network_id="app", address=f"10.0.1.{n}/29"),))
     for n in (3, 4, 5)
@@ -156,9 +168,14 @@ FAULTS = {
         (("ROTATION_WAITS", "h2", "root certificate"), NO_SPARE),
     ),
     "an agent hangs": Fault(("NODE_SILENT", "h2", "agent"), second=None),
-    "a full disk": Fault(("NODE_FULL", "h2", "state directory"), (node(2, trouble="the disk is full"),)),
+    "a full disk": Fault(
+        ("NODE_FULL", "h2", "state directory"),
+        (node(2, conditions=make_conditions(STATE_DISK, "the disk is full")),),
+    ),
     "a damaged log": Fault(
-        ("MANAGER_BROKEN", "h2", "manager"), (node(2, manager_trouble="log: damaged"),), besides=(NO_SPARE,)
+        ("MANAGER_BROKEN", "h2", "manager"),
+        (node(2, conditions=make_conditions(MANAGER_FAILED, "log: damaged")),),
+        besides=(NO_SPARE,),
     ),
     "a certificate that has ended": Fault(
         ("CERTIFICATE_LATE", "h2", "certificate"), (replace(NODES[1], cert_not_after=NOW - 1),)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects import features
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import PULL_STALLED
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.samples import NodeSample, UsageSample
@@ -175,8 +176,18 @@ def test_service_that_has_done_its_work_is_no_finding(c):
     ("state", "status", "seconds", "cause"),
     [
         (TaskState.PREPARING, {"message": "preparing; pulling web:1"}, 300, "preparing: pulling web:1"),
-        (TaskState.PREPARING, {"message": f"preparing; pulling web:1: {PULL_STALLED}"}, 30, PULL_STALLED),
-        (TaskState.STARTING, {"err": "the health check fails: log line"}, 300, "the health check fails"),
+        (
+            TaskState.PREPARING,
+            {"message": f"preparing; pulling web:1: {PULL_STALLED}", "message_code": Cause.PULL_STALLED},
+            30,
+            PULL_STALLED,
+        ),
+        (
+            TaskState.STARTING,
+            {"err": "the health check fails: log line", "err_code": Cause.CHECK_FAILED},
+            300,
+            "the health check fails",
+        ),
     ],
 )
 def test_slow_start_is_given_time(c, state, status, seconds, cause):
@@ -193,7 +204,12 @@ def test_slow_start_is_given_time(c, state, status, seconds, cause):
 def test_task_held_by_a_volume_operation_is_no_finding(c):
     service_id = c.create(a_spec(placement=NOWHERE))
     c.advance(3600)
-    held = Reason(code="volume", nodes=1, text='volume "data" is held for an operation (backup)')
+    held = Reason(
+        code="volume",
+        nodes=1,
+        text='volume "data" is held for an operation (backup)',
+        cause_code=Cause.VOLUME_HELD,
+    )
     c.write(replace(c.tasks(service_id)[0], reasons=(held,)))
     assert find(c) == {}
 
@@ -205,7 +221,13 @@ def test_update_whose_task_does_not_start_is_stuck(c):
     c.update(service_id, a_spec(2, "web:2", update=UpdateConfig(order="start-first", parallelism=1)))
     c.settle()
     (new,) = (task for task in c.tasks(service_id) if c.image_of(task) == "web:2")
-    set_status(c, new, TaskState.PREPARING, message=f"preparing; pulling web:2: {PULL_STALLED}")
+    set_status(
+        c,
+        new,
+        TaskState.PREPARING,
+        message=f"preparing; pulling web:2: {PULL_STALLED}",
+        message_code=Cause.PULL_STALLED,
+    )
     c.advance(40)
     (stuck,) = find(c).values()
     assert stuck.code == "UPDATE_STUCK"
@@ -295,7 +317,9 @@ def test_clean_shutdown_is_named_and_explains_the_short_service(c):
     c.create(a_spec(name="other", placement=NOWHERE))
     c.advance(10)
     node, stopping = c.node("n2"), NodeCondition(type=SHUTTING_DOWN, message="the host shuts down")
-    status = replace(node.status, state=NodeState.DOWN, message="heartbeat failure")
+    status = replace(
+        node.status, state=NodeState.DOWN, message="heartbeat failure", message_code=Cause.HEARTBEAT_FAILURE
+    )
     c.write(replace(node, status=status, description=replace(node.description, conditions=(stopping,))))
     c.advance(40)
     down, other, web = ranking.rank(filter(None, doctor.findings(c.store, None, None, c.now)))

@@ -11,9 +11,11 @@ import pytest
 
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects.enums import NodeState
+from swarm_agent.core.objects.stored.conditions import MANAGER_FAILED
 from swarm_agent.core.store import Store
 from swarm_agent.diagnostics.metrics import losses
 from swarm_agent.diagnostics.metrics.losses import LossCount, Losses, counting_manager
+from tests.lib.direct_log import make_conditions
 from tests.lib.model_cluster import ModelCluster
 
 
@@ -68,7 +70,9 @@ def test_one_manager_counts_and_not_the_leader() -> None:
     assert [counting_manager(model.store, leader) for leader in ("m1", "m2", "m3")] == ["m2", "m1", "m1"]
     model.set_node("m2", state=NodeState.DOWN)
     assert counting_manager(model.store, "m1") == "m3"
-    about = msgspec.structs.replace(model.node("m3").description, manager_trouble="disk: full")
+    about = msgspec.structs.replace(
+        model.node("m3").description, conditions=make_conditions(MANAGER_FAILED, "disk: full")
+    )
     model.write(msgspec.structs.replace(model.node("m3"), description=about))
     assert counting_manager(model.store, "m1") == "m1", "nobody else can"
 

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import filled_values
 from swarm_agent.core.control.scheduler.start_order import get_stated_order
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.migrations.rows import record_defaults
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.kept_volumes import AFFINITY, UNREAD_IMAGE, set_mounts
 from swarm_agent.core.objects.labels.options import DEFAULTS, LOGS, START_TIMEOUT
 from swarm_agent.core.objects.spec.normalise import normalise
@@ -18,7 +19,7 @@ CHECKS = {LOGS: "rotate", "swarm-agent.ready-path": "auto", "swarm-agent.update.
 DATA = {"Type": "volume", "Source": "data", "Target": "/data"}
 KEPT = {"Type": "volume", "Source": "shop_web_var-www-html-a1ad5a_{{.Task.Slot}}", "Target": "/var/www/html"}
 HTML = ("/var/www/html",)
-LEVELS = (features.LEVEL_11, features.latest())
+BOTH_FORMS = pytest.mark.parametrize("is_converted", [False, True])
 
 
 def build(labels=(), mounts=(), image="a", template=(), **fields):
@@ -27,30 +28,31 @@ def build(labels=(), mounts=(), image="a", template=(), **fields):
     return normalise({"Name": "shop_web", "Labels": labels, "TaskTemplate": template, **fields}, ServiceSpec)
 
 
-def record(spec, labels, level=features.LEVEL_12, **orders):
-    values = DefaultedValues(labels=tuple(labels), **orders)
-    return replace(spec, defaulted=values) if level >= features.LEVEL_12 else spec
+def record(spec, labels, is_converted=False, **orders):
+    if is_converted:  # it was stored without a record
+        return record_defaults(spec)
+    return replace(spec, defaulted=DefaultedValues(labels=tuple(labels), **orders))
 
 
-def store_routed(level=features.LEVEL_12):
+def store_routed(is_converted=False):
     config = {"Parallelism": 1, "Order": "start-first"}
     spec = build(ROUTE | CHECKS, UpdateConfig=config, RollbackConfig=config)
-    return record(spec, CHECKS, level, update_order=True, rollback_order=True)
+    return record(spec, CHECKS, is_converted, update_order=True, rollback_order=True)
 
 
-def store_data(*mounts, level=features.LEVEL_12):
+def store_data(*mounts, is_converted=False):
     filled = {AFFINITY: "require", LOGS: "rotate"}
-    return record(build(filled, mounts), filled, level)
+    return record(build(filled, mounts), filled, is_converted)
 
 
-def deploy(spec, stored=None, level=features.LEVEL_12):
-    written = filled_values.prepare_write(keep_filled(spec, stored), stored, level)
-    assert filled_values.prepare_write(written, stored, level) == written
+def deploy(spec, stored=None):
+    written = filled_values.prepare_write(keep_filled(spec, stored), stored)
+    assert filled_values.prepare_write(written, stored) == written
     return written
 
 
-def update_with_docker(stored, level=features.LEVEL_12, mounts=()):
-    return filled_values.prepare_write(replace(set_mounts(stored, mounts), defaulted=None), stored, level)
+def update_with_docker(stored, mounts=()):
+    return filled_values.prepare_write(replace(set_mounts(stored, mounts), defaulted=None), stored)
 
 
 def list_kept(spec):
@@ -62,12 +64,12 @@ def test_new_service_is_stored_as_it_was_stated(spec):
     assert deploy(spec) == deploy(spec, deploy(spec)) == spec
 
 
-@pytest.mark.parametrize("level", LEVELS)
-def test_unchanged_file_gives_the_stored_spec(level):
+@BOTH_FORMS
+def test_unchanged_file_gives_the_stored_spec(is_converted):
     pairs = [
-        (build(ROUTE, RollbackConfig={"Parallelism": 1}), store_routed(level)),
-        (build(mounts=[DATA]), store_data(DATA, level=level)),
-        (build(), store_data(KEPT, level=level)),
+        (build(ROUTE, RollbackConfig={"Parallelism": 1}), store_routed(is_converted)),
+        (build(mounts=[DATA]), store_data(DATA, is_converted=is_converted)),
+        (build(), store_data(KEPT, is_converted=is_converted)),
     ]
     for stated, stored in pairs:
         assert deploy(stated, stored) == deploy(omit_filled(stored), stored) == stored
@@ -124,12 +126,11 @@ def test_stated_label_is_no_default_and_can_be_deleted(stored):
     assert {AFFINITY, START_TIMEOUT}.isdisjoint(deploy(build({STACK_LABEL: "shop"}, [DATA]), stated).labels)
 
 
-@pytest.mark.parametrize("deployed_at", LEVELS)
-@pytest.mark.parametrize("level", LEVELS)
-def test_filled_order_ends_with_a_volume(deployed_at, level):
-    stored = update_with_docker(store_routed(deployed_at), level)
+@BOTH_FORMS
+def test_filled_order_ends_with_a_volume(is_converted):
+    stored = update_with_docker(store_routed(is_converted))
     assert filled_values.list_orders(stored) == ["start-first", "start-first"]
-    written = update_with_docker(stored, level, [Mount(type="volume", source="data", target="/data")])
+    written = update_with_docker(stored, [Mount(type="volume", source="data", target="/data")])
     assert filled_values.list_orders(written) == [None, None]
     assert "start-first was only a default" in filled_values.list_warnings(stored, written)[0]
     assert filled_values.list_orders(deploy(build(ROUTE, [DATA]), stored)) == [None, None]
@@ -141,14 +142,19 @@ def test_stated_order_stays_although_it_equals_the_default():
     assert filled_values.list_orders(written)[0] == "start-first"
 
 
-@pytest.mark.parametrize("level", LEVELS)
-def test_spec_that_docker_repeats_is_stored_unchanged(level):
-    assert update_with_docker(store_routed(level)) == store_routed(level)
+@BOTH_FORMS
+def test_spec_that_docker_repeats_is_stored_unchanged(is_converted):
+    assert update_with_docker(store_routed(is_converted)) == store_routed(is_converted)
 
 
-def test_filled_order_without_a_record_gets_one_with_a_new_image():
-    written = deploy(build(ROUTE, image="b"), store_routed(features.LEVEL_11))
+def test_converted_order_stays_a_default_with_a_new_image():
+    written = deploy(build(ROUTE, image="b"), store_routed(is_converted=True))
     assert (written.update_config.order, get_stated_order(written)) == ("start-first", "")
+
+
+def test_conversion_leaves_a_value_that_was_stated_later():
+    written = deploy(build(ROUTE, UpdateConfig={"Order": "start-first"}), deploy(build(ROUTE)))
+    assert get_stated_order(record_defaults(written)) == "start-first"
 
 
 def test_partial_update_keeps_the_origin_of_values():
@@ -159,4 +165,4 @@ def test_partial_update_keeps_the_origin_of_values():
 
 def test_record_of_a_client_names_only_present_values():
     spec = replace(build(), defaulted=DefaultedValues(labels=("x" * 1000, LOGS), update_order=True))
-    assert filled_values.prepare_write(spec, None, features.LEVEL_12).defaulted is None
+    assert filled_values.prepare_write(spec, None).defaulted is None

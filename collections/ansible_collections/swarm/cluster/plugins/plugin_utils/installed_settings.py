@@ -43,8 +43,13 @@ VARIABLES = {
 }
 _FIXED = {
     "expect_live_restore": False,  # it follows from swarm_engine_settings
+    "follow_address": False,  # see ``fixed_address``
     "socket": "/run/swarm-agent/docker.sock",
     "volume_pool": "/var/lib/swarm-volumes",
+}
+_UNIT_KEYS: dict[str, tuple[str, object]] = {
+    "SWARM_AGENT_FOLLOW_ADDRESS=false": ("follow_address", False),
+    "SWARM_AGENT_TASK_SOCKET=engine": ("task_socket", "engine"),
 }
 _SUPERSEDED_BY = {
     "swarm_agent_join_port": ("swarm_agent_front_door_port",),
@@ -77,7 +82,7 @@ def derive(host: Json, declared: set[str], *, is_requested: bool = True) -> Json
         "registry_certificates": [] if "swarm_engine_registries" in declared else certificates,
         "keep_api_certificates": bool(variables.get("swarm_agent_api_addr"))
         and "swarm_agent_api_certificates" not in declared,
-        "fixed_address": "SWARM_AGENT_FOLLOW_ADDRESS=false" in host["unit"]
+        "fixed_address": _read_config(host).get("follow_address") is False
         and not declared.issuperset(_ADDRESSES),
     }
 
@@ -89,18 +94,27 @@ def _parse(loads: Callable[[str], Any], text: str, path: str) -> Json:
         raise ValueError(f"{path} is invalid ({error})") from None
 
 
-def _derive_agent(host: Json, is_requested: bool) -> Json:
+def _read_config(host: Json) -> Json:
+    """Return the keys of agent.toml, with those that an installed unit still sets as variables."""
     config = _parse(tomllib.loads, host["config"], "/etc/swarm-agent/agent.toml")
+    return {key: value for line, (key, value) in _UNIT_KEYS.items() if line in host["unit"]} | config
+
+
+def _derive_agent(host: Json, is_requested: bool) -> Json:
+    config = _read_config(host)
     if not config:
         return {}
     config.pop("advertise_addr", None)  # the template keeps it by itself
+    socket = _derive_socket(host, config)
+    if socket == "own" and config.get("task_socket") == "engine" and not config.get("guest"):
+        del config["task_socket"]  # it follows from swarm_agent_socket
     unknown = [key for key, value in config.items() if key not in VARIABLES and _FIXED.get(key) != value]
     if unknown and is_requested:
         raise ValueError(f"/etc/swarm-agent/agent.toml sets {', '.join(unknown)}, which no variable can set")
     if config.get("engine_socket") in ("/var/run/docker.sock", "/run/docker-engine.sock"):
         del config["engine_socket"]  # it follows from swarm_agent_socket
     found = {VARIABLES[key]: value for key, value in config.items() if key in VARIABLES}
-    found["swarm_agent_socket"] = _derive_socket(host)
+    found["swarm_agent_socket"] = socket
     found["swarm_agent_volumes"] = bool(config.get("volume_port"))
     if "# The inventory keeps Docker's bypass" in host["unit"]:
         found.setdefault("swarm_agent_obey_firewall", False)
@@ -109,10 +123,10 @@ def _derive_agent(host: Json, is_requested: bool) -> Json:
     return found | (_derive_pool(host) if "volume_pool" in config else {})
 
 
-def _derive_socket(host: Json) -> str:
+def _derive_socket(host: Json, config: Json) -> str:
     if host["socket_unit"]:
         return "replace"
-    if "SWARM_AGENT_TASK_SOCKET=engine" in host["unit"]:
+    if config.get("task_socket") == "engine":
         return "own"
     return "context" if host["sets_docker_host"] or _FIXED["socket"] in host["context"] else "own"
 

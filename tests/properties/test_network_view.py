@@ -9,7 +9,6 @@ import pytest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from swarm_agent.core.dispatcher.assignments import NODE_DOWN
 from swarm_agent.core.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.causes.codes import Cause
@@ -208,7 +207,6 @@ def a_task(rng: random.Random, id_: str) -> Task:
                 TaskState.REMOVE,
             )
         ),
-        cause=rng.choice(("", NODE_DOWN, NODE_DOWN)),
         displaced=rng.random() < 0.3,
         status=TaskStatus(
             state=state,

@@ -18,7 +18,6 @@ from collections.abc import Sequence
 
 from swarm_agent.core.objects.commands import ExpireImages, ReportImageCopy
 from swarm_agent.core.objects.errors import SwarmError, Unavailable
-from swarm_agent.core.objects.features import LEVEL_11
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.rpc.messages import Order
 from swarm_agent.core.store import Change
@@ -99,7 +98,7 @@ class ImageKeeper:
     async def _expire(self, *, pressure: bool) -> None:
         if pressure:
             self._copies.leases.drop_idle(self._clock())
-        may_ask = self._context.is_leader() or (pressure and self._store.feature_level >= LEVEL_11)
+        may_ask = self._context.is_leader() or pressure
         if may_ask and retention.list_expired(self._store, self._context.now(), pressure=pressure):
             await self._execute(ExpireImages(pressure))
 

@@ -13,7 +13,6 @@ from swarm_agent.takeover.mover import GroupMover, SwitchAbortedError
 from swarm_agent.takeover.session import TakeoverSession
 from swarm_agent.takeover.snapshot import get_name, probe_images, read_docker_swarm
 
-_FEATURE_LEVEL = 5
 _ASKED_EACH_TIME = (
     "node-unavailable",
     "changed-here",
@@ -46,10 +45,6 @@ def _require_agent(session: TakeoverSession) -> None:
         ) from err
     if not swarm.get("ControlAvailable"):
         raise TakeoverError("this host is not a manager of swarm-agent: use a manager of both swarms")
-    if swarm.get("FeatureLevel", 0) < _FEATURE_LEVEL:
-        raise TakeoverError(
-            f"migrating needs feature level {_FEATURE_LEVEL}: run the playbook swarm.cluster.upgrade"
-        )
 
 
 def _begin(session: TakeoverSession, *, imported: bool = True) -> None:

@@ -118,7 +118,7 @@ async def list_(backend: Reader, request: Request) -> Response:
 
 
 async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdentity:
-    given = await _read(backend, request, wanted, IdentityRequest)
+    given = await _read(request, wanted, IdentityRequest)
     ssh_keys = None if given.ssh_keys is None else tuple(map(keys.parse_ssh_key, given.ssh_keys))
     expires = 0 if given.expires is None else _parse_expiry(given.expires)
     if given.owner is not None:
@@ -127,15 +127,15 @@ async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdenti
 
 
 async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> WithdrawIdentity:
-    owner = (await _read(backend, request, wanted, WithdrawRequest)).owner
+    owner = (await _read(request, wanted, WithdrawRequest)).owner
     _check_owner(backend, owner)
     return WithdrawIdentity(wanted, owner)
 
 
 async def parse_confirm(backend: Reader, request: Request, wanted: str) -> ConfirmKey:
-    fingerprint = (await _read(backend, request, wanted, ConfirmRequest)).key
-    # A recovery leaves keys unconfirmed at any level, and confirming stores nothing new. Only an older
-    # leader would not know the command.
+    fingerprint = (await _read(request, wanted, ConfirmRequest)).key
+    # A recovery leaves keys unconfirmed at any level, and confirming stores nothing new. Only a leader
+    # of the previous release would not know the command.
     managers = (
         n for n in backend.store.nodes.all() if n.role == "manager" and n.status.state == NodeState.READY
     )
@@ -145,17 +145,17 @@ async def parse_confirm(backend: Reader, request: Request, wanted: str) -> Confi
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveIdentity:  # noqa: ARG001
-    _check(backend, wanted)
+    changes.check_name(wanted)
     return RemoveIdentity(wanted)
 
 
-async def parse_revoke(backend: Reader, request: Request, wanted: str) -> RevokeKeys:
-    return RevokeKeys(wanted, (await _read(backend, request, wanted, RevokeRequest)).key)
+async def parse_revoke(backend: Reader, request: Request, wanted: str) -> RevokeKeys:  # noqa: ARG001
+    return RevokeKeys(wanted, (await _read(request, wanted, RevokeRequest)).key)
 
 
 async def issue(backend: Backend, request: Request, wanted: str) -> Response:
     """The leader signs, and this manager adds how it is reached."""
-    given = await _read(backend, request, wanted, ClientCertificateRequest)
+    given = await _read(request, wanted, ClientCertificateRequest)
     keys.parse_request(given.csr.encode())
     host = given.host or backend.node_addr
     if not keys.is_host(host):
@@ -206,12 +206,6 @@ def _parse_expiry(text: str) -> int:
     return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()) * 10**9
 
 
-def _check(backend: Reader, name: str) -> None:
-    changes.check_name(name)
-    if backend.store.feature_level < features.LEVEL_8:
-        raise HttpError(501, "identities need feature level 8: upgrade all managers")
-
-
 def _check_owner(backend: Reader, owner: str) -> None:
     changes.check_owner(owner)
     _require_level_15(backend, "an owner of identities")
@@ -222,9 +216,9 @@ def _require_level_15(backend: Reader, what: str) -> None:
         raise HttpError(501, f"{what} needs feature level 15: {features.ADVICE}")
 
 
-async def _read(backend: Reader, request: Request, name: str, into: type[T]) -> T:
+async def _read(request: Request, name: str, into: type[T]) -> T:
     body = parse_json(await request.body(MAX_BODY) or b"{}")
-    _check(backend, name)
+    changes.check_name(name)
     try:
         return msgspec.convert(body, into)
     except msgspec.ValidationError as error:

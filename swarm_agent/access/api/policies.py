@@ -12,7 +12,6 @@ from swarm_agent.access.policy import quota, settings
 from swarm_agent.access.policy.certificate_orders import list_recent_orders
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import SetPolicies
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec.normalise import parse_json
@@ -20,8 +19,7 @@ from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPoli
 from swarm_agent.core.objects.units import parse_size
 
 PolicyDocument = dict[str, Any]
-_LEVEL_10_COUNTS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
-_COUNTS = ("max_tasks", *_LEVEL_10_COUNTS)
+_COUNTS = ("max_tasks", "max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
 _QUOTAS = {"max_memory": "max_memory_bytes", "max_cpus": "max_nano_cpus", **{key: key for key in _COUNTS}}
 _LISTS = tuple(name for name in PolicySpec.__struct_fields__ if name not in ("labels", *_QUOTAS.values()))
 _KEYS = (*_LISTS, "labels", *_QUOTAS)
@@ -77,13 +75,11 @@ async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response(views)
 
 
-async def parse_set(backend: Reader, request: Request) -> SetPolicies:
+async def parse_set(backend: Reader, request: Request) -> SetPolicies:  # noqa: ARG001
     try:
         given = msgspec.convert(parse_json(await request.body()), PoliciesRequest)
     except msgspec.ValidationError as error:
         raise HttpError(400, f"invalid policies: {error}") from None
-    if backend.store.feature_level < features.LEVEL_8:
-        raise HttpError(501, "stack policies need feature level 8: upgrade all managers")
     policies: dict[str, PolicySpec | None] = {}
     for stack, document in given.policies.items():
         settings.check_stack_name(stack)
@@ -91,9 +87,6 @@ async def parse_set(backend: Reader, request: Request) -> SetPolicies:
             policies[stack] = None if document is None else settings.normalise(parse_document(document))
         except (ValueError, InvalidSpec) as error:
             raise InvalidSpec(f"policy of stack {stack}: {error}") from error
-        for key in (*_LEVEL_10_COUNTS, "allow") if backend.store.feature_level < features.LEVEL_10 else ():
-            if getattr(policies[stack], key, 0):
-                raise HttpError(501, f"{key} needs feature level 10: upgrade all managers")
     return SetPolicies(policies, given.replace)
 
 

@@ -6,7 +6,7 @@ from swarm_agent.core.objects.errors import PermissionDenied
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import get_policy
 
-# See ``data.operations.other_stacks``. Releases before 0.10 store and ignore it, so it needs no level.
+# See ``data.operations.other_stacks``.
 SHARED_VOLUMES = "shared-volumes"
 PERMISSIONS = ("backup", "exec", "run", SHARED_VOLUMES)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.ids import is_id
 
 _DIGITS = re.compile(r"[0-9]+")
@@ -27,13 +26,11 @@ def given_id(request: Request) -> str:
     return text
 
 
-def list_replaced(request: Request, level: int) -> tuple[str, ...]:
+def list_replaced(request: Request) -> tuple[str, ...]:
     """Return the ``replace`` parameter: the ids of services that are removed in the same write."""
     ids = tuple(dict.fromkeys(filter(None, request.query.get("replace", "").split(","))))
     if not all(map(is_id, ids)):
         raise HttpError(400, "the parameter replace must list full service ids, separated by commas")
-    if ids and level < features.LEVEL_12:  # the leader might ignore it
-        raise HttpError(501, "replace needs feature level 12: upgrade all managers")
     return ids
 
 

@@ -18,7 +18,6 @@ class _Entry(NamedTuple):
     """The arguments of ``views.service``, and its encoded result."""
 
     service: Service
-    level: int
     nowhere: set[PortKey]
     body: bytes
 
@@ -34,7 +33,7 @@ class ServiceEncoder:
     """
 
     def __init__(self, store: Store) -> None:
-        self._store, self._level = store, store.feature_level
+        self._store = store
         self._known = known = _entries.setdefault(store, {})
         for id_ in known.keys() - store.services.rows.keys():
             del known[id_]
@@ -47,9 +46,9 @@ class ServiceEncoder:
         return msgspec.Raw(b'%b,"ServiceStatus":%b}' % (self._encode_body(service)[:-1], status))
 
     def _encode_body(self, service: Service) -> bytes:
-        level, nowhere = self._level, held_everywhere(self._store, service)
+        nowhere = held_everywhere(self._store, service)
         entry = self._known.get(service.id)
-        if entry is None or entry.service is not service or (entry.level, entry.nowhere) != (level, nowhere):
-            body = msgspec.json.encode(views.service(service, nowhere=nowhere, level=level))
-            entry = self._known[service.id] = _Entry(service, level, nowhere, body)
+        if entry is None or entry.service is not service or entry.nowhere != nowhere:
+            body = msgspec.json.encode(views.service(service, nowhere=nowhere))
+            entry = self._known[service.id] = _Entry(service, nowhere, body)
         return entry.body

@@ -45,7 +45,7 @@ class _RevisionView(NamedTuple):
 def _render_revision(revision: Revision | None, store: Store) -> _RevisionView:
     if revision is None:
         return _RevisionView(msgspec.Raw(b"{}"), [], None)
-    spec = render_template(revision.template, store.feature_level)
+    spec = render_template(revision.template)
     spec.pop("Runtime", None)
     ingress = ingress_network(store.networks) if defaults.publishes_on_ingress(revision.endpoint) else None
     return _RevisionView(msgspec.Raw(msgspec.json.encode(spec)), _host_ports(revision), ingress)

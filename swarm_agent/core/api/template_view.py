@@ -6,7 +6,6 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import go_types, implied, name_servers
 from swarm_agent.core.objects.spec.specs import TaskTemplate
 
@@ -22,10 +21,8 @@ _ALWAYS: dict[str, dict[str, Any]] = {
 }
 
 
-def render_template(template: TaskTemplate, level: int) -> dict[str, Any]:
-    """``level``: the swarm's feature level."""
-    if level >= features.LEVEL_4:
-        template = implied.fill(template)
+def render_template(template: TaskTemplate) -> dict[str, Any]:
+    template = implied.fill(template)
     shown: dict[str, Any] = go_types.hide_invalid(msgspec.to_builtins(name_servers.hide_invalid(template)))
     _add_empty_fields(shown)
     return shown

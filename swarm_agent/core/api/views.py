@@ -14,7 +14,6 @@ import msgspec
 
 from swarm_agent.core.api.template_view import render_template
 from swarm_agent.core.ca.ca import Issuer, as_issuer
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.json_types import Json
@@ -212,20 +211,14 @@ def render_generic(resources: tuple[Generic, ...]) -> Json:
 
 
 # --- services --------------------------------------------------------------------------------------------------------
-def service(
-    record: Service,
-    *,
-    nowhere: Container[PortKey] = (),
-    insert_defaults: bool = False,
-    level: int = features.FIRST,
-) -> Json:
+def service(record: Service, *, nowhere: Container[PortKey] = (), insert_defaults: bool = False) -> Json:
     """``nowhere``: published ports that no node serves; they are left out of the endpoint, whatever the spec says."""
     out = {
         **render_meta(record),
-        "Spec": service_spec(record.spec, insert_defaults=insert_defaults, level=level),
+        "Spec": service_spec(record.spec, insert_defaults=insert_defaults),
     }
     if record.previous_spec is not None:
-        out["PreviousSpec"] = service_spec(record.previous_spec, level=level)
+        out["PreviousSpec"] = service_spec(record.previous_spec)
     out["Endpoint"] = _endpoint(record, nowhere)
     if record.update_status is not None:
         status = record.update_status
@@ -250,10 +243,10 @@ def render_iteration(number: int) -> Json:
     return {"Index": number} if number else {}
 
 
-def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False, level: int = features.FIRST) -> Json:
+def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False) -> Json:
     spec = defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
     shown: Json = builtins(msgspec.structs.replace(spec, task_template=_NO_TEMPLATE))
-    shown["TaskTemplate"] = render_template(spec.task_template, level)
+    shown["TaskTemplate"] = render_template(spec.task_template)
     shown["TaskTemplate"].setdefault("Runtime", "container")
     shown.pop("SwarmAgentDefaults", None)  # a client would send it back with other values
     if defaults.is_replicated(spec):

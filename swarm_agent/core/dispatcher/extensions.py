@@ -62,10 +62,10 @@ class DerivedPart(Protocol):
 
 
 class ViewAddition(NamedTuple):
-    """A further part of the network view. ``is_wanted`` may depend on node labels and the feature level."""
+    """A further part of the network view. ``is_wanted`` may depend on node labels."""
 
     name: str
-    is_wanted: Callable[[Store, Node | None], bool]
+    is_wanted: Callable[[Node | None], bool]
     create: Callable[[Store, PutEntry], DerivedPart]
 
 

@@ -129,7 +129,7 @@ class ClusterNetworkState:
         return (SWARM, INGRESS, node_part(node_id), *map(network_part, networks), *added)
 
     def _list_additions(self, node: Node | None) -> list[str]:
-        return [name for name, one in self._additions.items() if one.is_wanted(self._store, node)]
+        return [name for name, one in self._additions.items() if one.is_wanted(node)]
 
     def prepare(self, names: Iterable[str]) -> bool:
         """Compute these parts, within the limit of one call; returns whether all exist."""

@@ -90,13 +90,6 @@ async def why_node(backend: Reader, request: Request, wanted: str) -> Response: 
     )
 
 
-async def task_story(backend: Reader, request: Request, wanted: str) -> Response:
-    """The first release's name of ``/history``."""
-    response = await task_history(backend, request, wanted)
-    response.headers += (("Warning", '299 - "deprecated: use /swarm-agent/tasks/{id}/history"'),)
-    return response
-
-
 async def task_history(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/tasks/{id}/history``: all kept tasks of the slot (or node) of a task, oldest first."""
     task = resolve(backend.store, Task, wanted)

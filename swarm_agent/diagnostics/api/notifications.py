@@ -8,7 +8,6 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import (
     ConfigureNotifications,
     SendTestNotification,
@@ -58,22 +57,22 @@ async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG00
     return json_response(notification_views.describe(stored, backend.now()))
 
 
-async def parse_configure(backend: Reader, request: Request) -> ConfigureNotifications:
-    given = await _read(backend, request, NotificationsRequest)
+async def parse_configure(backend: Reader, request: Request) -> ConfigureNotifications:  # noqa: ARG001
+    given = await _read(request, NotificationsRequest)
     command = ConfigureNotifications(given.receivers, given.replace, given.heartbeat_url)
     settings.check_request(command)
     return command
 
 
-async def parse_test(backend: Reader, request: Request) -> SendTestNotification:
-    given = await _read(backend, request, NotificationTestRequest)
+async def parse_test(backend: Reader, request: Request) -> SendTestNotification:  # noqa: ARG001
+    given = await _read(request, NotificationTestRequest)
     if given.receiver:
         settings.check_name(given.receiver)
     return SendTestNotification(given.receiver)
 
 
-async def parse_silence(backend: Reader, request: Request) -> SilenceNotifications:
-    given = await _read(backend, request, SilenceRequest)
+async def parse_silence(backend: Reader, request: Request) -> SilenceNotifications:  # noqa: ARG001
+    given = await _read(request, SilenceRequest)
     if not 0 <= given.length <= MAX_SILENCE_DAYS * 24 * 3600 * SECOND:
         raise HttpError(400, f"a silence must last between 0 and {MAX_SILENCE_DAYS} days")
     if len(given.reason) > MAX_REASON:
@@ -83,10 +82,8 @@ async def parse_silence(backend: Reader, request: Request) -> SilenceNotificatio
     return SilenceNotifications(given.length, given.nodes, given.reason)
 
 
-async def _read(backend: Reader, request: Request, into: type[T]) -> T:
+async def _read(request: Request, into: type[T]) -> T:
     body = parse_json(await request.body())
-    if backend.store.feature_level < features.LEVEL_7:
-        raise HttpError(501, "notifications need feature level 7: upgrade all managers")
     try:
         return msgspec.convert(body, into)
     except msgspec.ValidationError as error:

@@ -138,6 +138,4 @@ ROUTES = (
           "List a draining node's remaining tasks and what blocks them", diagnostic_views.DrainView),
     route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/history", explain.task_history,
           "List the tasks of the same slot, oldest first", [diagnostic_views.PastTaskView]),
-    route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/story", explain.task_story,
-          "Deprecated: use /history", [diagnostic_views.PastTaskView]),
 )  # fmt: skip

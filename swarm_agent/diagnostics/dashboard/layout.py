@@ -58,7 +58,7 @@ def filter_rows(
 
 
 def build_url(page: str, name: str = "") -> str:
-    # These pages are queries, because released versions of swarmctl forward only the paths that they know.
+    # These pages are queries, because swarmctl forwards only the paths in its ``KNOWN``.
     separator = {"nodes": "?node=", "stacks": "?stack="}.get(page, "/")
     return f"{PATH}/{page}{separator}{quote(name, safe='')}" if name else f"{PATH}/{page}"
 

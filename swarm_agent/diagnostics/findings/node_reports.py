@@ -1,9 +1,8 @@
 """The leader's record of what the nodes have found out about themselves. Pure; times are monotonic seconds.
 
 1. A node's latest report holds until it sends another one or goes down. Nodes report only changes.
-2. A node of an older release reports only when it is examined, and that holds for ``REMEMBERED_S``.
-3. What others report about the path to a node is ignored until it has been back for ``RETURN_S``.
-4. Managers' states are compared when all have a digest of the same log entry. The result holds until then.
+2. What others report about the path to a node is ignored until it has been back for ``RETURN_S``.
+3. Managers' states are compared when all have a digest of the same log entry. The result holds until then.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects.examination import REMEMBERED_S, Examination
+from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.spec.defaults import SECOND
 
 RETURN_S = 40.0
@@ -23,7 +22,6 @@ SILENT_S = 60.0  # for which a node that missed an examination is reported, unle
 class _Entry(NamedTuple):
     report: Examination
     at: float
-    expires: bool
 
 
 class NodeReports:
@@ -34,9 +32,9 @@ class NodeReports:
         self._states: dict[str, str] = {}
         self.changed = False  # the reader resets it
 
-    def record(self, node_id: str, report: Examination, now: float, *, expires: bool = False) -> None:
+    def record(self, node_id: str, report: Examination, now: float) -> None:
         faulty = tuple(path for path in report.paths if not path.large)
-        self._entries[node_id] = _Entry(replace(report, paths=faulty, port=None), now, expires)
+        self._entries[node_id] = _Entry(replace(report, paths=faulty, port=None), now)
         self._silent.pop(node_id, None)
         self.changed = True
 
@@ -61,12 +59,10 @@ class NodeReports:
         self.changed = True
 
     def expire(self, now: float) -> None:
-        sizes = len(self._entries), len(self._returned), len(self._silent)
-        for node_id in [n for n, e in self._entries.items() if e.expires and now - e.at >= REMEMBERED_S]:
-            del self._entries[node_id]
+        sizes = len(self._returned), len(self._silent)
         self._returned = {n: one for n, one in self._returned.items() if now - one[0] < RETURN_S}
         self._silent = {n: at for n, at in self._silent.items() if now - at < SILENT_S}
-        self.changed |= sizes != (len(self._entries), len(self._returned), len(self._silent))
+        self.changed |= sizes != (len(self._returned), len(self._silent))
 
     def has_code(self, code: str) -> bool:
         return any(one.code == code for entry in self._entries.values() for one in entry.report.troubles)
@@ -90,5 +86,5 @@ class NodeReports:
                 paths=tuple(path for path in report.paths if path.node_id not in self._returned),
                 state=self._states.get(node_id, ""),
             )
-            for node_id, (report, at, _) in self._entries.items()
+            for node_id, (report, at) in self._entries.items()
         }

@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node, same_for_tasks
 from swarm_agent.core.dispatcher.dispatcher import Dispatcher
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery
 from swarm_agent.core.objects.databases.server_data import needs_image
 from swarm_agent.core.objects.examination import Examination
@@ -143,8 +142,6 @@ class Doctor:
     async def _read_images(self) -> None:
         """Ask the nodes for the images that locate a database, or whose volumes may lack a backup."""
         store = self._store
-        if store.feature_level < features.LEVEL_11:
-            return
         self._images_at, self._has_all_images = self._clock(), coverage.uses_backups(store)
         containers = (defaults.container(one.spec.task_template) for one in store.services.all())
         names = {one.image for one in containers if one.image and (self._has_all_images or needs_image(one))}
@@ -191,8 +188,7 @@ class Doctor:
         examined, _ = await asyncio.gather(asking, self._read_images())
         for node in expected:
             if node.id in examined:
-                expires = not self._reports_itself(node)
-                self._reports.record(node.id, examined[node.id], self._clock(), expires=expires)
+                self._reports.record(node.id, examined[node.id], self._clock())
                 self._reports.forget_return(node.id)
             else:
                 self._reports.record_silence(node.id, self._clock())
@@ -211,9 +207,6 @@ class Doctor:
     def count_tasks(self) -> dict[str, TaskCount]:
         """Return the counts by service name, at most ``TICK_S`` old."""
         return self._counter.count(self._store, self._now())
-
-    def _reports_itself(self, node: Node) -> bool:
-        return min(node.feature_level, self._store.level) >= features.LEVEL_7
 
     def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
         with self._supervisor.contain(DOCTOR):  # an error would stop Raft

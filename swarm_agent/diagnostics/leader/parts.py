@@ -12,7 +12,6 @@ from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.manager.extensions import ManagerPart
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.manager.manager import Manager
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.findings import Finding, FindingSet
 from swarm_agent.core.objects.ports import PortKey
@@ -94,9 +93,7 @@ class Diagnostics(ManagerPart):
         replica = self._replica
         if replica.leadership is not None:
             return await replica.leadership.parts.get(Doctor).refresh()
-        leader = replica.status.leader
-        node = replica.store.nodes.get(leader.node_id) if leader is not None else None
-        if node is not None and node.feature_level >= features.LEVEL_7:
+        if replica.status.leader is not None:
             with contextlib.suppress(SwarmError, Redirect, NotTaken, TimeoutError):
                 async with slowness.timeout(FINDINGS_TIMEOUT_S):
                     response: FindingSet = await self._manager.leader.unary("Findings", Nothing())

@@ -1,4 +1,4 @@
-"""Finds the events that get one message each, unlike problems, which last (feature level 13). Pure.
+"""Finds the events that get one message each, unlike problems, which last. Pure.
 
 1. A failover that has succeeded, with the writes that it has lost.
 2. The return of its services, once each has steady tasks. A stopped service or a job is no evidence.
@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.spec.defaults import HOUR
@@ -40,7 +39,7 @@ class SwarmEvent(NamedTuple):
 
 
 def list_events(store: Store, findings: Iterable[Finding], now: int) -> Iterator[SwarmEvent]:
-    if store.notifications is None or store.feature_level < features.LEVEL_13:
+    if store.notifications is None:
         return
     for one in findings:
         if one.code == "LEASE_EXPIRED":

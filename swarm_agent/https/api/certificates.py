@@ -8,7 +8,6 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
@@ -64,9 +63,8 @@ async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG00
     return json_response(certificate_views.describe_certificates(backend.store, backend.now()))
 
 
-async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
+async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:  # noqa: ARG001
     body = parse_json(await request.body())
-    _require_level(backend)
     try:
         given = msgspec.convert(body, AcmeRequest)
     except msgspec.ValidationError as error:
@@ -89,10 +87,4 @@ async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
 
 
 async def parse_renew(backend: Reader, request: Request, wanted: str) -> RenewCertificate:  # noqa: ARG001
-    _require_level(backend)
     return RenewCertificate(wanted.lower())
-
-
-def _require_level(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_8:
-        raise HttpError(501, "certificates for routes need feature level 8: upgrade all managers")

@@ -6,7 +6,6 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ConfigureFronts
 from swarm_agent.core.objects.labels.http_routes import parse_ranges
 from swarm_agent.core.objects.spec.normalise import parse_json
@@ -26,10 +25,8 @@ async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG00
     return json_response(FrontsView(fronts.headers, fronts.proxy_protocol))
 
 
-async def parse_configure(backend: Reader, request: Request) -> ConfigureFronts:
+async def parse_configure(backend: Reader, request: Request) -> ConfigureFronts:  # noqa: ARG001
     body = parse_json(await request.body())
-    if backend.store.feature_level < features.LEVEL_10:
-        raise HttpError(501, "trusted fronts need feature level 10: upgrade all managers")
     try:
         given = msgspec.convert(body, FrontsView)
         return ConfigureFronts(_normalize(given.headers), _normalize(given.proxy_protocol))

@@ -15,7 +15,6 @@ from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import HttpError, Request, Streamed
 from swarm_agent.core.manager.log_reading import STDOUT, LogLine, LogQuery
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NoLeader
 from swarm_agent.core.objects.labels.http_routes import UNROUTED, is_proxy, list_claims
 from swarm_agent.core.objects.stored.records import Service
@@ -44,8 +43,6 @@ async def read_unrouted(backend: Reader, request: Request) -> Streamed:
 
 def build_query(backend: Reader, service: Service | None) -> LogQuery:
     """Raises HttpError if there can be no such log."""
-    if backend.store.feature_level < features.LEVEL_10:
-        raise HttpError(501, "the access log needs feature level 10: upgrade all managers")
     if service is not None and not list_claims(service.spec.labels):
         raise HttpError(404, f"service {service.spec.name} has no route")
     if not any(is_proxy(node.spec.labels) for node in backend.store.nodes.all()):

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from swarm_agent.access.policy.certificate_orders import charge_order, find_ordering_policy
 from swarm_agent.core.ca import ca
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.labels import http_routes
@@ -113,8 +112,6 @@ class CertificateKeeper:
             elif type(row) is Node and any(http_routes.is_proxy(one.spec.labels) for one in both):
                 before, self._proxies = self._proxies, self._list_proxies()
                 everything |= bool(before) != bool(self._proxies)
-            elif type(row) is Cluster:
-                everything |= both[0].feature_level != both[-1].feature_level
             everything |= type(row) in (Secret, CertificateIssuers)
         if everything:
             self._mark_all()
@@ -127,10 +124,9 @@ class CertificateKeeper:
         }
 
     def _mark_all(self) -> None:
-        if self._store.feature_level >= features.LEVEL_8:
-            routed = self._store.services.keys("http-host")
-            self._mark(host for host in routed if host != http_routes.ANY_HOST)
-            self._mark(self._store.certificates.rows)
+        routed = self._store.services.keys("http-host")
+        self._mark(host for host in routed if host != http_routes.ANY_HOST)
+        self._mark(self._store.certificates.rows)
 
     def _mark(self, hosts: Iterable[str]) -> None:
         self._dirty.update(dict.fromkeys(hosts))
@@ -182,7 +178,7 @@ class CertificateKeeper:
         groups = []
         for host in hosts:
             self._due.pop(host, None)
-            if host in self._busy or self._store.feature_level < features.LEVEL_8:
+            if host in self._busy:
                 continue
             state = self._get_state(host)
             step = rules.decide(state, self._now())
@@ -284,8 +280,6 @@ class CertificateKeeper:
         result = await self._run_job(jobs.CheckNames(tuple(hosts), self._proxies, account.thumbprint))
         now, crashed = self._now(), NameCheck("failed", f"the name could not be checked: {result.error}")
         checks = {host: result.checks.get(host, crashed) for host in hosts}
-        if self._store.feature_level < features.LEVEL_10:  # older managers would count an interim certificate
-            checks = {host: replace(check, needs_tls=False) for host, check in checks.items()}
         await self._update(
             {host: functools.partial(outcomes.record_check, check=checks[host], now=now) for host in hosts}
         )
@@ -329,7 +323,7 @@ class CertificateKeeper:
     async def _charge_quota(self, record: SiteCertificate, source: CertificateSource) -> str:
         """Count a restricted stack's order before it is placed. Return why it must wait, or ""."""
         is_renewal = record.current is not None and get_kind(record.current.source) == source.kind
-        if is_renewal or self._store.feature_level < features.LEVEL_10:
+        if is_renewal:
             return ""
         is_retry = rules.get_issuance(record, source).failures > 0
         while policy := find_ordering_policy(self._store, record.id):

@@ -8,7 +8,7 @@ from ipaddress import ip_address, ip_network
 
 from swarm_agent.core.control.admission import build_conflict, check_routes, describe_user
 from swarm_agent.core.control.changes import AcceptedService
-from swarm_agent.core.objects import features, ports
+from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels import encryption
@@ -23,7 +23,6 @@ from swarm_agent.core.objects.labels.http_routes import (
     list_certificate_labels,
     list_claims,
     list_secrets,
-    needs_new_proxy,
 )
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -103,10 +102,6 @@ def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
         warnings.append(
             f"no node serves the route of {service.spec.name}: add hosts to the inventory group swarm_proxies"
         )
-    if outdated := list_outdated_proxies(view, service):
-        warnings.append(
-            f"the routes of {service.spec.name} fail on {', '.join(outdated)}: upgrade these proxy hosts"
-        )
     routes = options(service.spec.labels).routes
     warnings += (
         (
@@ -119,7 +114,7 @@ def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
     if any(route.is_restricted for route in routes):
         warnings += _list_disconnected(view)
     warnings += _list_untrusted(view, service)
-    warnings += _list_unsticky(view, service)
+    warnings += _list_unsticky(service)
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]
     if encrypted and not encryption.of_node_network(view.networks.all(), view.cluster):
@@ -185,7 +180,7 @@ def _list_untrusted(view: View, service: Service) -> Iterator[str]:
             )
 
 
-def _list_unsticky(view: View, service: Service) -> Iterator[str]:
+def _list_unsticky(service: Service) -> Iterator[str]:
     """Warn of routes that will not keep a client on one task, although a label seems to ask for that."""
     given, chosen = service.spec.labels, options(service.spec.labels)
     missing = [label for route in chosen.routes if (label := route.format_label("sticky")) not in given]
@@ -194,23 +189,6 @@ def _list_unsticky(view: View, service: Service) -> Iterator[str]:
             f"the routes of {service.spec.name} ignore the label swarm-agent.balance: to keep each browser "
             f'on one task, set {missing[0]} to "true", and otherwise to "false"'
         )
-    is_sticky = any(route.sticky for route in chosen.routes)
-    if is_sticky and (outdated := _list_proxies_below(view, features.LEVEL_14)):
-        yield (
-            f"the routes of {service.spec.name} are not sticky on {', '.join(outdated)}: "
-            "upgrade these proxy hosts"
-        )
-
-
-def list_outdated_proxies(view: View, service: Service) -> list[str]:
-    """Return the names of the proxy hosts that are too old for the service's routes."""
-    return _list_proxies_below(view, features.LEVEL_10) if needs_new_proxy(service.spec.labels) else []
-
-
-def _list_proxies_below(view: View, level: int) -> list[str]:
-    return sorted(
-        _name(n) for n in view.nodes.all() if is_proxy(n.spec.labels) and 0 < n.feature_level < level
-    )
 
 
 def _list_proxy_ports(service: Service | None) -> set[int]:

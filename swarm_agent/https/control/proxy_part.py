@@ -2,9 +2,6 @@
 
 A task is a target by the same rules as behind a published port. The part exists only while a proxy host has a
 session.
-
-A proxy host below feature level 10 would ignore a route's restrictions. The tasks of such a service therefore
-have entries of a kind that it does not read, and it responds with 503.
 """
 
 from __future__ import annotations
@@ -15,7 +12,6 @@ from typing import Any
 from swarm_agent.core.dispatcher.assignments import draining, holds_addresses, kept
 from swarm_agent.core.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, RouteUsers
 from swarm_agent.core.network.model.view_parts import PROXY, SentPart
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.http_routes import (
     ANY_HOST,
     HOSTS_LABEL,
@@ -23,7 +19,6 @@ from swarm_agent.core.objects.labels.http_routes import (
     TaskListener,
     is_proxy,
     list_claims,
-    needs_new_proxy,
 )
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
@@ -33,8 +28,8 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.https.control.route_secrets import read_users
 
 
-def is_proxy_host(store: Store, node: Node | None) -> bool:
-    return node is not None and is_proxy(node.spec.labels) and store.feature_level >= features.LEVEL_8
+def is_proxy_host(node: Node | None) -> bool:
+    return node is not None and is_proxy(node.spec.labels)
 
 
 def select_listener(service: Service, route: HttpRoute, revision: Revision) -> TaskListener | None:
@@ -89,11 +84,7 @@ class ProxyPart:
         targets = (
             tuple(self._list_targets(service, task_id)) if service and service_id in self._routes else ()
         )
-        is_new = bool(
-            service and targets and (needs_new_proxy(service.spec.labels) or targets[0].protocol != "http")
-        )
-        self._put(f"target/{task_id}", targets[0] if targets and not is_new else None)
-        self._put(f"targets/{task_id}", targets if is_new else None)
+        self._put(f"targets/{task_id}", targets or None)
 
     def _derive_routes(self, service_id: str) -> None:
         service = self._store.services.get(service_id)

@@ -20,7 +20,6 @@ from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.core.store.tables import remember
-from swarm_agent.https.control.http_admission import list_outdated_proxies
 from swarm_agent.https.control.route_secrets import list_password_errors
 from swarm_agent.status.findings import Finding, finding
 
@@ -58,11 +57,6 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
     elif all(map(lost_node, proxies)):
         cause, fix = "all proxy hosts are down", "start a proxy host"
         hosts = [node.description.hostname for node in proxies]
-    elif hosts := list_outdated_proxies(view, service):
-        cause, fix = (
-            f"its labels need a newer agent on {', '.join(hosts)}",
-            "run the playbook swarm.cluster.upgrade",
-        )
     elif errors := dict(list_password_errors(view, service)):
         route = next(one for one in options(service.spec.labels).routes if one.format_label("auth") in errors)
         subject, cause = route.url, errors[route.format_label("auth")]

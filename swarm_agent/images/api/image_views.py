@@ -7,9 +7,8 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.core.api.answers import ApiAnswer, Maybe
+from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.views import time_text
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.store import View
 from swarm_agent.images import catalog, retention
@@ -37,7 +36,7 @@ class StoredImageView(ApiAnswer, frozen=True, kw_only=True):
     current: list[str]
     pushed_at: str
     blobs: dict[str, int]
-    inputs: Maybe[str] = msgspec.UNSET  # identifies what it was built from; from feature level 12
+    inputs: str  # identifies what it was built from
 
 
 class ImagePushedView(ApiAnswer, frozen=True, kw_only=True):
@@ -71,7 +70,7 @@ class BlobProgressView(BlobView, frozen=True, kw_only=True):
 class MissingBlobsView(ApiAnswer, frozen=True, kw_only=True):
     missing: list[BlobProgressView]
     held: list[BlobView]
-    can_fetch: bool
+    can_fetch: bool  # always true; for clients of the previous release
 
 
 class FetchedLayersView(ApiAnswer, frozen=True, kw_only=True):
@@ -97,7 +96,6 @@ def list_images(view: View) -> list[StoredImageView]:
     for service in view.services.all():
         for reference in catalog.list_images(service.spec):
             current[catalog.normalize(reference)].add(service.spec.name or service.id)
-    has_inputs = view.cluster is not None and view.cluster.feature_level >= features.LEVEL_12
     return [
         StoredImageView(
             repository=image.repository,
@@ -110,7 +108,7 @@ def list_images(view: View) -> list[StoredImageView]:
             current=sorted({user for name in (image.id, *image.names) for user in current[name]}),
             pushed_at=time_text(image.pushed_at),
             blobs=image.blobs,
-            inputs=image.inputs if has_inputs else msgspec.UNSET,
+            inputs=image.inputs,
         )
         for image in sorted(view.images.all(), key=lambda image: (image.repository, -image.pushed_at))
     ]

@@ -15,7 +15,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features, limits
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.commands import CommitImage, RemoveImage
 from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.images import is_image_id, is_uploaded, parse_image
@@ -74,7 +74,7 @@ async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
 
 
 async def find_missing(backend: Reader, request: Request) -> Response:
-    blobs = {one.digest: one.size for one in (await _read(backend, request, MissingBlobsRequest)).blobs}
+    blobs = {one.digest: one.size for one in (await _read(request, MissingBlobsRequest)).blobs}
     found = await open_images(backend).survey(blobs)
     held = [BlobView(digest=digest, size=size) for digest, size in found.held.items()]
     missing = {digest: size for digest, size in blobs.items() if digest not in found.held}
@@ -83,7 +83,7 @@ async def find_missing(backend: Reader, request: Request) -> Response:
 
 async def fetch_layers(backend: Reader, request: Request) -> Response:
     """A deployer may name only the images of its policy, which it could also run."""
-    given = await _read(backend, request, FetchLayersRequest)
+    given = await _read(request, FetchLayersRequest)
     if parse_image(given.image) is None or is_image_id(given.image) or is_uploaded(given.image):
         raise HttpError(400, f"{given.image[:200]!r} is not the name of an image in a registry")
     system, architecture, *_ = (*given.platform.split("/"), "")
@@ -112,7 +112,6 @@ async def get_blob(backend: Reader, request: Request, wanted: str) -> Response:
 
 
 async def put_blob(backend: Reader, request: Request, wanted: str) -> Response:
-    _check_level(backend)
     size, offset = _parse_number(request, "size", ""), _parse_number(request, "offset", "0")
     pieces, encoding = _receive(request), request.header("Content-Encoding").lower()
     if encoding == "gzip":
@@ -125,7 +124,7 @@ async def put_blob(backend: Reader, request: Request, wanted: str) -> Response:
 
 
 async def commit(backend: Reader, request: Request) -> Response:
-    given = await _read(backend, request, CommitImageRequest)
+    given = await _read(request, CommitImageRequest)
     name, tag = catalog.parse_name(given.name)
     if len(inputs := request.query.get("inputs", "")) > MAX_INPUTS:
         raise HttpError(400, f"the field inputs may have at most {MAX_INPUTS} characters")
@@ -134,15 +133,11 @@ async def commit(backend: Reader, request: Request) -> Response:
     except BlobsMissing as err:
         missing = _list_progress(err.blobs, await open_images(backend).survey(err.blobs))
         return json_response({"message": str(err), "Missing": missing}, err.http_status)
-    if flag(request, "built") and backend.store.feature_level >= features.LEVEL_11:
-        image = msgspec.structs.replace(image, built=True)
-    if backend.store.feature_level >= features.LEVEL_12:
-        image = msgspec.structs.replace(image, inputs=inputs)
+    image = msgspec.structs.replace(image, built=image.built or flag(request, "built"), inputs=inputs)
     return await at_leader(backend, request, CommitImage(image, tag))
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveImage:  # noqa: ARG001
-    _check_level(backend)
     return RemoveImage(wanted)
 
 
@@ -186,14 +181,8 @@ def _parse_number(request: Request, name: str, default: str) -> int:
     return int(text)
 
 
-def _check_level(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_8:
-        raise HttpError(501, "uploaded images need feature level 8: upgrade all managers")
-
-
-async def _read(backend: Reader, request: Request, into: type[T]) -> T:
+async def _read(request: Request, into: type[T]) -> T:
     body = await request.body()
-    _check_level(backend)
     try:
         return msgspec.json.decode(body, type=into)
     except UNDECODABLE as err:

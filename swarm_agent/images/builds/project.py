@@ -195,7 +195,7 @@ class ProjectBuilder:
         summaries = self._store.summarise(stored.digest)
         is_equal = summaries == sorted(summarise_inspected(each.inspected) for each in built)
         sources = combine_sources(filter(None, (each.sources for each in built)))
-        has_sources = (stored.inputs or "").startswith(sources)
+        has_sources = stored.inputs.startswith(sources)
         if not is_equal and not (
             by_inputs
             and has_sources
@@ -204,7 +204,7 @@ class ProjectBuilder:
         ):
             return False
         if not dry_run:
-            inputs = "" if has_sources or stored.inputs is None else self._identify(built)
+            inputs = "" if has_sources else self._identify(built)
             try:
                 self._store.commit(name, stored.digest, built=True, inputs=inputs)
             except ImageIncomplete:

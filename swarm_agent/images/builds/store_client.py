@@ -17,7 +17,7 @@ TIMEOUT_S = 120.0
 COMMIT_TIMEOUT_S = 3600.0  # a second manager copies the image meanwhile
 FETCH_TIMEOUT_S = 3600.0  # the manager gives up on a slow registry within seconds
 _SAMPLE_BYTES = 64 << 10
-_COMPRESSION_LEVEL = 4  # within 4% of a registry's layers, in half the time
+_COMPRESSION = 4  # within 4% of a registry's layers, in half the time
 
 
 class ApiTransport(Protocol):
@@ -40,21 +40,17 @@ class EncodedPiece(NamedTuple):
 
 
 class NamedImage(NamedTuple):
-    """``inputs``: the identity of its build's inputs; None if the swarm does not record any."""
+    """``inputs``: the identity of its build's inputs; "" if it has none."""
 
     digest: str
-    inputs: str | None
+    inputs: str
 
 
 class ImageStoreClient:
-    """All methods raise ImageRequestFailed.
-
-    ``can_fetch``: whether the manager offers ``fetch_layers``, according to the last ``find_missing``.
-    """
+    """All methods raise ImageRequestFailed."""
 
     def __init__(self, transport: ApiTransport) -> None:
         self.transport = transport
-        self.can_fetch = False
         self._documents: dict[str, Json] = {}
 
     def call(self, method: str, target: str, body: Any = None, timeout_s: float = TIMEOUT_S) -> Any:
@@ -70,7 +66,7 @@ class ImageStoreClient:
     def list_named(self) -> dict[str, NamedImage]:
         """Return the uploaded images by name and tag."""
         return {
-            f"{image['Repository']}:{tag}": NamedImage(image["Digest"], image.get("Inputs"))
+            f"{image['Repository']}:{tag}": NamedImage(image["Digest"], image["Inputs"])
             for image in self.call("GET", IMAGES)
             for tag in image["Tags"]
         }
@@ -99,9 +95,7 @@ class ImageStoreClient:
     def find_missing(self, sizes: Mapping[str, int]) -> dict[str, int]:
         """Return the blobs that the swarm lacks, each with the offset at which its upload continues."""
         blobs = [{"Digest": digest, "Size": size} for digest, size in sizes.items()]
-        response = self.call("POST", f"{IMAGES}/missing", {"Blobs": blobs})
-        self.can_fetch = bool(response.get("CanFetch"))
-        return _read_offsets(response)
+        return _read_offsets(self.call("POST", f"{IMAGES}/missing", {"Blobs": blobs}))
 
     def fetch_layers(self, image: str, platform: str, sizes: Mapping[str, int]) -> set[str]:
         """Have the manager fetch those of these layers that a registry's image has, and return them."""
@@ -113,7 +107,7 @@ class ImageStoreClient:
     def encode(self, piece: bytes) -> EncodedPiece:
         """Compress a piece where that saves time. Any thread may call this."""
         if self.transport.is_remote and _is_compressible(piece):
-            return EncodedPiece(zlib.compress(piece, _COMPRESSION_LEVEL, wbits=31), is_compressed=True)
+            return EncodedPiece(zlib.compress(piece, _COMPRESSION, wbits=31), is_compressed=True)
         return EncodedPiece(piece, is_compressed=False)
 
     def send(self, digest: str, size: int, offset: int, piece: EncodedPiece) -> bool:

@@ -130,7 +130,7 @@ class Uploader:
     ) -> None:
         """Upload what is missing and name the image. Returns once two managers hold it, where two exist.
 
-        ``bases`` is read only if the manager can fetch their layers, and that spares a network.
+        ``bases`` is read only if the manager is remote, so that fetching their layers spares a network.
         """
         lacked = self._store.find_missing(image.sizes)
         # The offsets are of each blob that needs or needed an upload.
@@ -173,7 +173,7 @@ class Uploader:
         self, name: str, image: PreparedImage, bases: Iterable[BaseImage], offsets: dict[str, int]
     ) -> tuple[dict[str, int], bool]:
         """Return the offsets of the blobs that are missing afterwards, and whether they are up to date."""
-        if self._store.can_fetch and self._store.transport.is_remote and image.layers & offsets.keys():
+        if self._store.transport.is_remote and image.layers & offsets.keys():
             for base in bases:
                 missing = {digest: image.sizes[digest] for digest in offsets if digest in image.layers}
                 if self._fetcher.fetch(name, base, missing):

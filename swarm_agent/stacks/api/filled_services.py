@@ -17,7 +17,7 @@ from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.store import Store, View
-from swarm_agent.stacks.api.service_images.older_agents import check_new_services
+from swarm_agent.stacks.api.service_images.unkept_volumes import check_new_services
 from swarm_agent.stacks.compose.filled_specs import complete_partial, keep_filled
 
 

@@ -7,8 +7,7 @@ from swarm_agent.core.api.leader.retry_writes import retry_slots
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.changes import ServiceTransition
-from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
+from swarm_agent.core.http.server import Request, Response, json_response
 from swarm_agent.core.objects.commands import RecoverService
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.records import Service
@@ -16,10 +15,8 @@ from swarm_agent.core.store import Group, Put
 from swarm_agent.stacks.deployments.retries import mark_retried
 
 
-async def parse_recover(backend: Reader, request: Request, wanted: str) -> RecoverService:
+async def parse_recover(backend: Reader, request: Request, wanted: str) -> RecoverService:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/recover``. With ``plan=1``, nothing changes."""
-    if backend.store.feature_level < features.LEVEL_12:
-        raise HttpError(501, "recovering a service needs feature level 12: upgrade all managers")
     return RecoverService(wanted, dry_run=flag(request, "plan"))
 
 

@@ -7,7 +7,7 @@ import msgspec
 from swarm_agent.access.identities.request_limits import check_spec
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features, limits
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.commands import PlannedEntry, PlanServices
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
@@ -36,9 +36,7 @@ class ServicesPlanRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_u
     prunable: tuple[str, ...] = ()
 
 
-async def parse(backend: Reader, request: Request) -> PlanServices:
-    if backend.store.feature_level < features.LEVEL_12:
-        raise HttpError(501, "a plan of several services needs feature level 12: upgrade all managers")
+async def parse(backend: Reader, request: Request) -> PlanServices:  # noqa: ARG001
     is_admin = request.identity is None or request.identity.is_admin
     command = await request.parse_body(_decode, limits.STACK_BODY if is_admin else limits.API_BODY)
     specs = tuple(spec for entry in command.entries for spec in entry.services)

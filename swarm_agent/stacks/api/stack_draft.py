@@ -22,7 +22,7 @@ from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.errors import (
     AlreadyExists,
@@ -56,7 +56,6 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import (
     Config,
-    Content,
     Network,
     Revision,
     Secret,
@@ -64,7 +63,7 @@ from swarm_agent.core.objects.stored.records import (
     Stack,
     UpdateStatus,
 )
-from swarm_agent.core.store import PendingView, Put, View
+from swarm_agent.core.store import PendingView, View
 from swarm_agent.data.api.volume_views import describe_stores
 from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import unsaved_data, volumes
@@ -88,7 +87,6 @@ from swarm_agent.stacks.planning.successors import check_successors
 from swarm_agent.status import labels
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
-MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it
 
 
 def _check_route_kept(before: Service, after: Service) -> None:
@@ -101,22 +99,15 @@ def _check_route_kept(before: Service, after: Service) -> None:
 
 
 class StackDraft:
-    """The store as it would be after one call of ``deploy`` or ``restore``, and what is different.
-
-    ``before``: the stack's services before the change, if a part of it has been written already.
-    """
+    """The store as it would be after one call of ``deploy`` or ``restore``, and what is different."""
 
     def __init__(
-        self,
-        backend: Leader,
-        name: str,
-        before: history.States | None = None,
-        image_paths: expected_volumes.ImagePaths | None = None,
+        self, backend: Leader, name: str, image_paths: expected_volumes.ImagePaths | None = None
     ) -> None:
         self._image_paths = image_paths or {}
         self._backend = backend
         self._name = name
-        self.before = history.capture(backend.store, name) if before is None else before
+        self.before = history.capture(backend.store, name)
         self.view = PendingView(backend.store)
         self.view.group(f"stack/{name}")
         self.changes: list[Json] = []
@@ -132,10 +123,8 @@ class StackDraft:
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
 
-    def deploy(
-        self, command: ApplyStack, early: Iterable[Json] = (), held: Sequence[ServiceSpec] = ()
-    ) -> None:
-        """``early``: changes of this deployment that were made before. ``held``: what ``only`` leaves out."""
+    def deploy(self, command: ApplyStack, held: Sequence[ServiceSpec] = ()) -> None:
+        """``held``: what ``only`` leaves out."""
         spec, store = command.spec, self._backend.store
         self._only, self._held = command.only, {one.name or "" for one in held}
         wanted = {(service.name or "").lower() for service in spec.services}
@@ -176,8 +165,6 @@ class StackDraft:
         self._warn()
         self._standbys, terms = standbys.review(store, self.view, command, self._backend.now(), self.changes)
         self.warnings += terms
-        noted = {(change["Kind"], change["Name"]) for change in self.changes}
-        self.changes[:0] = [c for c in early if (c["Kind"], c["Name"]) not in noted]
         if not self._only:
             self.warnings += selection.warn_of_followers(
                 self.view, self._name, wanted, self._list_new_versions()
@@ -272,31 +259,14 @@ class StackDraft:
         self._follow(stack)
         self.view.put(stack)
 
-    def check(self, *, without_contents: bool = False) -> None:
-        """Raise what a commit would raise, and refuse what the store would reject at every attempt.
-
-        ``without_contents``: the data of secrets and configs gets log entries of its own.
-        """
+    def check(self) -> None:
+        """Raise what a commit would raise, and refuse what the store would reject at every attempt."""
         store, groups = self._backend.store, self.view.groups()
         check_policies(self._backend, groups)
         if not all(map(store.accepts, groups)):
             raise FailedPrecondition(
                 f"stack {self._name} cannot be deployed: it would reuse a name, port or subnet, or it needs "
                 "an object that does not exist"
-            )
-        if store.feature_level >= features.LEVEL_10:
-            return
-        size = sum(
-            len(msgspec.msgpack.encode(write))
-            for group in groups
-            for write in group.writes
-            if not (without_contents and isinstance(write, Put) and isinstance(write.record, Content))
-        )
-        if size > MAX_UNSTAGED_BYTES:
-            raise FailedPrecondition(
-                f"this change of stack {self._name} is too large for the swarm's feature level: it writes "
-                f"{stack_checks.format_size(size)}, and 4 MiB or more need feature level 10. Upgrade all "
-                "managers, or split the stack"
             )
 
     async def commit(self) -> bool:
@@ -608,10 +578,6 @@ class StackDraft:
             changes=tuple(texts.format_change(c["Kind"], c["Name"], c["Action"]) for c in self.changes),
             only=self._only,
         )
-        if store.feature_level < features.LEVEL_8:
-            return msgspec.structs.replace(
-                stack, deployments=(*earlier, deployment)[-history.KEPT_DEPLOYMENTS :]
-            )
         before: dict[str, DeployedService | None] = {}
         if state == "running":
             marked = history.mark_held(store, history.prefer_serving(store, stack, self.before))
@@ -627,9 +593,8 @@ class StackDraft:
             before=before,
             inputs=stack.spec.inputs,
         )
-        if store.feature_level >= features.LEVEL_10:
-            changed = (service for service, _ in self.services)
-            deployment = history.add_origin(deployment, get_author(self._backend), changed)
+        changed = (service for service, _ in self.services)
+        deployment = history.add_origin(deployment, get_author(self._backend), changed)
         return recording.append(store, stack, deployment)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:

@@ -8,7 +8,6 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.writes import run_surveys
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import HttpError, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
@@ -72,9 +71,7 @@ async def _try_rollback(backend: Leader, command: RollBackStack) -> Json | None:
     draft, number, fingerprint = _prepare(backend, command)
     if command.dry_run:
         placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
-        preview = {**draft.describe(placements), "To": number}
-        if backend.store.feature_level >= features.LEVEL_10:
-            preview["Fingerprint"] = fingerprint
+        preview = {**draft.describe(placements), "To": number, "Fingerprint": fingerprint}
         await run_surveys(backend, (service.spec for service, _ in draft.services))
         return preview
     return {**draft.describe({}), "To": number} if await draft.commit() else None

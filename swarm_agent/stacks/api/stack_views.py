@@ -31,7 +31,7 @@ class StackRequest(msgspec.Struct, rename="pascal"):
     registry_auth: dict[str, str] = {}
     prune: bool = False
     rollback_on_failure: bool = False
-    only: list[str] | None = None  # the services to deploy, if not all; feature level 14
+    only: list[str] | None = None  # the services to deploy, if not all
     keep_live_files: bool = False  # refuse to replace a file that a service has changed
 
 
@@ -85,13 +85,12 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     needed_mounts: Maybe[NeededMounts] = UNSET
     name: Maybe[str] = UNSET
     defaults: Maybe[str] = UNSET  # recommended or docker
-    standbys: Maybe[int] = UNSET  # of x-swarm-standbys; agents that ignore that key do not send it
+    standbys: Maybe[int] = UNSET  # of x-swarm-standbys
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
     only: Maybe[list[str]] = UNSET  # the full names of the requested services, and of their jobs
     warnings: Maybe[list[str]] = UNSET
     cautions: Maybe[list[str]] = UNSET  # warnings that do not fail --strict
-    falls_back: Maybe[bool] = UNSET  # only up to 0.12.0, which let defaults replace deployed values
     notes: Maybe[list[str]] = UNSET
     note_services: Maybe[list[list[str]]] = UNSET  # of each note, with cautions=1; empty: the whole stack
     note_mounts: Maybe[list[list[str]]] = (
@@ -145,7 +144,7 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     log: CrashLogView | None
     cause: str  # the code of a failure
     route: str  # the URL whose requests fail
-    results: list[ServiceResultView]  # of a deployment, from feature level 12
+    results: list[ServiceResultView]  # of a deployment
     upgrading: (
         bool  # a new task may be upgrading its data; a client's default timeout does not count that time
     )
@@ -202,7 +201,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     omitted_images: int
     warning: str  # about a release whose requests fail
     result: str  # succeeded, unproven, failed, rolled back or pending; empty if an older record has none
-    results: list[ServiceResultView]  # while it is restorable, from feature level 12
+    results: list[ServiceResultView]  # while it is restorable
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):
@@ -300,7 +299,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
     files: Maybe[list[LiveFileView]] = UNSET  # those that the change deletes, replaces or brings back
     conflicts: Maybe[list[Conflict]] = UNSET  # those that cause only a warning
-    retried: Maybe[list[str]] = UNSET  # unchanged services; only with Retry, from feature level 12
+    retried: Maybe[list[str]] = UNSET  # unchanged services; only with Retry
     held_back: Maybe[list[str]] = UNSET  # with Only: the other services of the spec
     held_changes: Maybe[dict[str, str]] = UNSET  # with Only: create, update or remove, for those that differ
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections import Counter
-from typing import Any, NamedTuple
 
 import msgspec
 
@@ -12,12 +10,10 @@ from swarm_agent.access.policy.quota import list_members
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import network_writes, retry_writes
 from swarm_agent.core.api.leader.attachment_writes import release_networks
-from swarm_agent.core.api.leader.secret_writes import removal, version_of
+from swarm_agent.core.api.leader.secret_writes import removal
 from swarm_agent.core.api.leader.writes import run_surveys
-from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.http.server import HttpError, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.core.objects.errors import NotFound, SwarmError, UserError
 from swarm_agent.core.objects.images import is_uploaded
@@ -37,12 +33,10 @@ from swarm_agent.stacks.api.held_changes import describe_held
 from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
 from swarm_agent.stacks.api.service_images.image_paths import read_for_stack
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
-from swarm_agent.stacks.api.stack_draft import StackDraft, find_named, list_of_stack
+from swarm_agent.stacks.api.stack_draft import StackDraft, list_of_stack
 from swarm_agent.stacks.planning import expected_volumes, selection
 from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 from swarm_agent.stacks.planning.live_files import LiveFileCheck, LiveFiles
-
-MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below feature level 10
 
 
 async def apply(backend: Leader, command: ApplyStack) -> Response:
@@ -74,16 +68,11 @@ async def _apply(
     *,
     image_paths: ImagePaths,
 ) -> Response:
-    size = sum(len(content.data or "") for _, content in _contents(command.spec))
-    is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
-    done: list[Json] = []
-    before = None
-
     def prepare() -> StackDraft:
-        draft = StackDraft(backend, command.name, before, image_paths)
+        draft = StackDraft(backend, command.name, image_paths)
         draft.warnings += warnings
-        draft.deploy(command, done, held)
-        draft.check(without_contents=is_divided)
+        draft.deploy(command, held)
+        draft.check()
         return draft
 
     def respond(draft: StackDraft, answer: Json) -> Response:
@@ -104,19 +93,10 @@ async def _apply(
     if command.dry_run:
         _check_uploaded(backend, draft)
         return respond(draft, await _describe_plan(backend, draft, command))
-    early: list[_EarlyContent] = []
-    try:
-        if is_divided:
-            await _contents_first(backend, command, early)
-            done, before = [change for change in draft.changes if _is_of_contents(change)], draft.before
-            draft = prepare()  # others may have changed the store meanwhile
-        if not await draft.commit():
-            async with backend.hold_services():
-                while not await (draft := prepare()).commit():
-                    pass
-    except SwarmError:
-        await _take_back(backend, early)
-        raise
+    if not await draft.commit():
+        async with backend.hold_services():
+            while not await (draft := prepare()).commit():
+                pass
     await _restart_retried(backend, draft)
     return respond(draft, draft.describe({}))
 
@@ -176,64 +156,6 @@ def forecast_placements(backend: Leader, draft: StackDraft) -> dict[str, Json]:
         }
         for id_, steps in found.items()
     }
-
-
-# --- large contents --------------------------------------------------------------------------------------------------------
-def _contents(spec: StackSpec) -> list[tuple[type[Any], Any]]:
-    return [*((Secret, secret) for secret in spec.secrets), *((Config, config) for config in spec.configs)]
-
-
-def _is_of_contents(change: Json) -> bool:
-    """Whether writing secrets and configs may bring this change about: services that track one are updated at once."""
-    return change["Kind"] in ("secret", "config") or change.get("Changes") == []
-
-
-class _EarlyContent(NamedTuple):
-    """A secret or config that was written before the rest of its stack. ``before``: as it was; None if it is new."""
-
-    kind: type[Any]
-    name: str
-    before: Any
-    number: int
-
-
-async def _contents_first(backend: Leader, command: ApplyStack, early: list[_EarlyContent]) -> None:
-    """Write secrets and configs that would not fit into one log entry together with the rest, one by one. ``early``: receives those that changed."""
-    for kind, spec in _contents(command.spec):
-        while True:
-            before = find_named(backend.store, kind, spec.name)
-            draft = StackDraft(backend, command.name)
-            draft.content(kind, spec)
-            groups = draft.view.groups()
-            if not groups:
-                break
-            if (await backend.propose(groups)).accepted[0]:
-                written = find_named(draft.view, kind, spec.name)
-                early.append(_EarlyContent(kind, spec.name or "", before, written.number))
-                break
-
-
-async def _take_back(backend: Leader, early: list[_EarlyContent]) -> None:
-    """Undo what was written first, as the stack that needed it was refused. What somebody else has changed since stays."""
-    for kind, name, before, number in early:
-        with contextlib.suppress(SwarmError):  # another service has come to use it
-            while (now := find_named(backend.store, kind, name)) is not None and now.number == number:
-                writes = (
-                    removal(backend, backend.store, now)
-                    if before is None
-                    else _as_before(backend, now, before)
-                )
-                if (await backend.propose((Group(f"stack/{name}", tuple(writes)),))).accepted[0]:
-                    break
-
-
-def _as_before(backend: Leader, now: Any, before: Any) -> list[Put | Delete]:
-    """The old data as a new version: services may use the one in between already, and only follow to newer ones."""
-    if now.number == before.number:
-        return [Put(msgspec.structs.replace(now, spec=before.spec), now.version)]
-    number = now.number + 1
-    row = msgspec.structs.replace(now, spec=before.spec, number=number)
-    return [Put(row, now.version), Put(version_of(now.id, number, content_of(backend.store, before)), 0)]
 
 
 # --- removal ---------------------------------------------------------------------------------------------------------------

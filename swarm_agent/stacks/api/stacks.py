@@ -53,10 +53,10 @@ T = TypeVar("T")
 async def read(backend: Reader, request: Request) -> Response:
     """Either the specs, or under ``Needed`` the files to send as well.
 
-    A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
+    A client that builds images passes ``build=missing`` or ``build=all``.
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
-    ``env_file`` has no effect since 0.13.0, because the stack records which variables were set.
+    ``env_file`` is for the previous release. It has no effect, because the stack records the set variables.
     ``env_set`` and ``env_unset`` list the variables to which an env file refers that the client has expanded.
     With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """
@@ -139,34 +139,15 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them.
 
     ``Remove`` names services of the stack that go even without ``Prune``. With ``Retry``, unchanged services
-    that have failed are tried again, and the response has ``Retried``. Below feature level 12, it lacks that key.
+    that have failed are tried again, and the response has ``Retried``.
     ``Only`` names the services to deploy, and the response then has the others under ``HeldBack``,
     and those that differ from the spec under ``HeldChanges``.
     With ``KeepLiveFiles``, the request is refused if it may replace a file that a service has changed.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
-    command = msgspec.structs.replace(command, replaces=list_replaced(request, backend.store.feature_level))
-    if backend.store.feature_level < features.LEVEL_10:
-        if len(await request.body()) > limits.API_BODY:  # an older leader takes no larger command
-            most = f"{limits.API_BODY >> 20} MiB"
-            raise HttpError(
-                501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
-            )
-        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, origins=None))
-    if backend.store.feature_level < features.LEVEL_12:
-        if command.remove:  # the leader might ignore it
-            raise HttpError(501, "Remove needs feature level 12: upgrade all managers")
-        if command.spec.standbys:
-            raise HttpError(501, "x-swarm-standbys needs feature level 12: upgrade all managers")
-        command = msgspec.structs.replace(command, retry=False)
+    command = msgspec.structs.replace(command, replaces=list_replaced(request))
     if not features.is_upgraded(backend.store.feature_level):
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, inputs=None))
-    if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
-        raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
-    if command.only and backend.store.feature_level < features.LEVEL_14:  # the leader might deploy all
-        raise HttpError(501, f"deploying only some services needs feature level 14: {features.ADVICE}")
-    if command.rollback_on_failure:
-        _require_rollbacks(backend)
     return command
 
 
@@ -217,30 +198,12 @@ class StackRollbackRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_
     fingerprint: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
-async def parse_rollback(backend: Reader, request: Request, wanted: str) -> RollBackStack:
+async def parse_rollback(backend: Reader, request: Request, wanted: str) -> RollBackStack:  # noqa: ARG001
     try:
         given = msgspec.json.decode(await request.body() or b"{}", type=StackRollbackRequest)
     except UNDECODABLE as err:
         raise HttpError(400, f"invalid request for a rollback: {err}") from err
-    _require_rollbacks(backend)
-    if given.fingerprint:
-        require_fingerprints(backend)
     return RollBackStack(wanted, given.to, given.dry_run, given.fingerprint)
-
-
-def require_fingerprints(backend: Reader) -> None:
-    """Raise below feature level 10, where the leader might ignore the fingerprint."""
-    if backend.store.feature_level < features.LEVEL_10:
-        raise HttpError(
-            501,
-            "this rollback must match its preview, which needs feature level 10: upgrade all managers, or "
-            "use swarmctl stack rollback",
-        )
-
-
-def _require_rollbacks(backend: Reader) -> None:
-    if backend.store.feature_level < features.LEVEL_8:
-        raise HttpError(501, "the rollback of stacks needs feature level 8: upgrade all managers")
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveStack:  # noqa: ARG001

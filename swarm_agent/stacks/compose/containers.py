@@ -32,7 +32,7 @@ def container(service: ComposeFields, names: StackNames, image: str | None) -> C
         built = "build" in service
         service.error(
             "build" if built else "image",
-            "this client does not build images: use swarmctl 0.6.0 or later, or swarm_stack with project_dir"
+            "this client does not build images: use swarmctl, or swarm_stack with project_dir"
             if built
             else "image is missing",
         )

@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.finishing import UNTIL_FINISHED
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.labels.options import DEFAULTS, NAMES, PID, PRIVILEGED, RESTART
@@ -125,7 +124,7 @@ def may_finish(spec: ServiceSpec) -> bool:
 def _let_finish(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     stored, reading = _get_stored(given, spec), given.reading
     if stored is None:
-        finishes = reading.is_recommended and reading.sources.feature_level >= features.LEVEL_12
+        finishes = reading.is_recommended
         if finishes and not reading.states_meaning and RESTART not in spec.labels:
             finishes = not _is_written_for_swarm(given, spec)
     elif _has_earlier_default(stored) and RESTART not in spec.labels:

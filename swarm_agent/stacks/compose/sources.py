@@ -35,7 +35,6 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     deployed: Mapping[str, ServiceSpec] = {}  # the swarm's services, by name
     inputs: Mapping[str, ProjectInputs | None] = {}  # of the stacks that have services, by name
     swarm_defaults: str = DOCKER
-    feature_level: int = 0  # the swarm's; 0: unknown
     attachable: Mapping[str, bool] = {}  # of the swarm's networks, by name
     volumes: frozenset[str] | None = None  # the names of all volumes; None: unknown
     policies: frozenset[str] = frozenset()  # the names of the restricted stacks

@@ -21,7 +21,6 @@ from typing import NamedTuple
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
@@ -219,11 +218,8 @@ def _read_verdict(
 
 
 def _find_result(view: View, service: Service, asked_at: int) -> ServiceResult | None:
-    """Return the result that a request has opened, unless a stop, update or rotation has left it undecided.
-
-    Below feature level 13, the leader may delay a success for minutes.
-    """
-    deployed = history.find_deployed(view, service) if history.get_level(view) >= features.LEVEL_13 else None
+    """Return the result that a request has opened, unless a stop, update or rotation left it undecided."""
+    deployed = history.find_deployed(view, service)
     result = deployed.result if deployed is not None and not service.stopped_at else None
     if result is None or result.since != asked_at:
         return None

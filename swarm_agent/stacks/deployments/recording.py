@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import View
@@ -16,13 +15,9 @@ from swarm_agent.stacks.deployments.texts import list_changed
 
 def append(view: View, stack: Stack, deployment: Deployment) -> Stack:
     """Add a deployment to the history. ``view``: the store without it."""
-    level = history.get_level(view)
-    if level >= features.LEVEL_10:
-        stack = _add_warning(view, stack)
-    if level >= features.LEVEL_12:
-        stack, deployment = results.hand_over(view, stack, deployment)
-        added = replace(stack, deployments=(*stack.deployments, deployment))
-        deployment = replace(deployment, returns_to=targets.choose_fallback(view, added))
+    stack, deployment = results.hand_over(view, _add_warning(view, stack), deployment)
+    added = replace(stack, deployments=(*stack.deployments, deployment))
+    deployment = replace(deployment, returns_to=targets.choose_fallback(view, added))
     stack = history.append(view, stack, deployment)
     return history.trim(view, stack, {one.number for one in targets.list_protected(stack)})
 

@@ -32,7 +32,6 @@ from swarm_agent.core.control.orchestrator import upgrades
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import at_work
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.labels.http_routes import HttpRoute, get_route_name
@@ -127,8 +126,6 @@ def _count_refusals(view: View, streaks: Sequence[RequestStreak], age_s: float) 
 
 def _may_record_refusal(view: View, service: Service, route: HttpRoute) -> bool:
     """Only one of a stack's updated services gets the record, so that there is one warning."""
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
-        return False
     stack = service.spec.labels.get(STACK_LABEL)
     others = map(route_errors.get_errors, list_services(view, stack) if stack else ())
     return not any(one and one.is_refusal and one.url == route.url for one in others)

@@ -1,4 +1,4 @@
-"""Turns verdicts into the results that a deployment stores for its services (feature level 12). Pure.
+"""Turns verdicts into the results that a deployment stores for its services. Pure.
 
 Only the latest deployment is reviewed. A service that it did not change inherits its result, so a release is
 still watched when the next deployment has begun. For each service, the first rule decides:
@@ -30,7 +30,6 @@ from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.orchestrator.restart import STABLE, ended_at, has_failed, ran_long
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
@@ -166,7 +165,7 @@ def _open(
     result = ServiceResult(state=PENDING, deployment=new.number, since=new.at)
     if service is None:
         return result
-    if history.get_level(view) >= features.LEVEL_13 and service.job is None:
+    if service.job is None:
         is_worker = has_replaced_worker(view, service) or _keeps_running(view, service, old, new.at)
         result = replace(result, replaces_worker=is_worker)
     if new.state == "running" and (verdict := explain_stranded(view, service, new.services[name])):
@@ -237,8 +236,6 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     for service, _ in chain.from_iterable(groups.values()):
         name = service.spec.name or ""
         verdict = verdicts.get(name, DeploymentVerdict())  # a job with a schedule has none
-        if history.get_level(view) < features.LEVEL_13:  # which stores it
-            verdict = verdict._replace(is_steady=False)
         yield name, _decide(stored[name], service, last.services[name], verdict, now)
 
 

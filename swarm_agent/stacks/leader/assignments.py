@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.project_files import list_data_volumes
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -35,11 +34,7 @@ def _is_rolled_back(service: Service) -> bool:
 def _restores_files(store: Store, service: Service, task: Task) -> bool:
     """Whether a task with a project's writable mount belongs to a rollback, or to an earlier revision."""
     revision = store.revisions.get(task.revision_id)
-    if (
-        revision is None
-        or store.feature_level < features.LEVEL_12
-        or not list_data_volumes(revision.template)
-    ):
+    if revision is None or not list_data_volumes(revision.template):
         return False
     if _is_rolled_back(service):
         return True

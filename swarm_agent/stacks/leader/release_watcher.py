@@ -9,7 +9,6 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from swarm_agent.core.control.service_loop import ServiceLoop
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL, get_service_id
 from swarm_agent.core.objects.samples import RequestStreak
@@ -47,8 +46,7 @@ class ReleaseWatcher(ServiceLoop):
             return True
         if status is None or service.spec.labels.keys().isdisjoint((HOSTS_LABEL, STACK_LABEL)):
             return False
-        is_recent = status.state == "updating" or self._now() - status.completed_at < MIN_MONITOR
-        return is_recent and self._store.feature_level >= features.LEVEL_11
+        return status.state == "updating" or self._now() - status.completed_at < MIN_MONITOR
 
     async def _run_round(self) -> None:
         streaks: defaultdict[str, list[RequestStreak]] = defaultdict(list)

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery, DataReport, SeedTarget
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
@@ -89,9 +88,7 @@ class LiveFileCheck:
             name for one in services for name in project_files.list_data_volumes(one.spec.task_template)
         }
         self._changes = list(_list_changes(store, services, draft, changed, is_rollback=is_rollback))
-        self._obstacles = {
-            node.id: _find_obstacle(store, node) for one in self._changes for node in one.nodes
-        }
+        self._obstacles = {node.id: _find_obstacle(node) for one in self._changes for node in one.nodes}
 
     def build_query(self) -> DataQuery | None:
         """Return None if there is no node to ask."""
@@ -208,18 +205,8 @@ def _list_holders(store: View, volume: str) -> list[Node]:
     return sorted(nodes, key=lambda one: one.description.hostname)
 
 
-def _find_obstacle(store: View, node: Node) -> str:
+def _find_obstacle(node: Node) -> str:
     """Return why a node cannot be asked; "" if it can."""
-    if node.feature_level < features.LEVEL_12:
-        return (
-            "the node needs an upgrade. Until then, it keeps no copies of deleted files, and a rollback "
-            "cannot restore them"
-        )
-    if store.cluster is None or store.cluster.feature_level < features.LEVEL_12:
-        return (
-            "this check needs feature level 12, and so does a rollback of the service's files. Upgrade all "
-            "managers"
-        )
     return "the node is down" if node.status.state == NodeState.DOWN else ""
 
 

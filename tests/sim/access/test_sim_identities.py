@@ -38,7 +38,6 @@ class Connection:
 def test_revocation_reaches_a_follower(cut_off, limit_s):
     async def story(cluster):
         await cluster.start(3, 0)
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         leader = cluster.leader()
         follower = next(host for host in cluster.hosts.values() if host is not leader)
         await cluster.create("web", Labels={"com.docker.stack.namespace": "shop"})

@@ -41,7 +41,6 @@ def play(story):
     async def run(c):
         c.prepare_host = lambda host: host.settings.update(source_guard=True)
         await c.start(1, 0)
-        await c.until("level 8", lambda: "" if c.store.feature_level >= 8 else "lower")
         await story(c)
 
     with simulation(SEED) as sim:

@@ -233,25 +233,9 @@ def test_ordinary_work_causes_no_finding_and_idle_swarm_no_work(monkeypatch):
     play(story)
 
 
-def test_swarm_at_level_6_is_examined_on_request():
-    async def story(cluster):
-        cluster.prepare_host = lambda host: setattr(host, "feature_level", 6 if host.name == "m1" else None)
-        await cluster.start(1, 1)
-        cluster["w1"].network.troubles["app"] = "no room for a route"
-        await cluster.create("loop", 1, "crash:1")
-        await asyncio.sleep(45)
-        await await_codes(cluster, "SERVICE_SHORT")
-        assert "w1" in get_doctor(cluster).current.unreported
-        await cluster.api("GET", "/swarm-agent/doctor")
-        await await_codes(cluster, "SERVICE_SHORT", "NETWORK_BROKEN")
-
-    play(story)
-
-
 def test_route_to_the_wrong_port_is_a_finding():
     async def story(cluster):
         await cluster.start(1, 0)
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         cluster["m1"].deaf[8001] = "connection refused"
         route = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": "8001"}
         await cluster.create("web", Labels=route)

@@ -64,7 +64,6 @@ def test_password_of_a_failing_service_appears_nowhere(monkeypatch, caplog):
 
     async def story(cluster):
         await cluster.start(1, 0)
-        await cluster.until("level 7", lambda: "" if cluster.store.feature_level >= 7 else "lower")
         receivers = SimReceivers(cluster)
         await receivers.add("ops")
         labels = {"swarm-agent.pre-start": f"migrate {PASSWORD}"}

@@ -33,9 +33,9 @@ def deploy(project, stack, labels=SOON, standbys=1):
 
 
 @contextlib.contextmanager
-def open_site(folder, stacks=("shop",), level=None, **settings):
+def open_site(folder, stacks=("shop",), **settings):
     """Yield a swarm of three managers whose leader has all data, and the leader's name."""
-    with open_project(folder, managers=3, level=level) as project:
+    with open_project(folder, managers=3) as project:
         for host in project.cluster.hosts:
             project.swarm.sim.run(project.cluster.set_node(host, Labels={PROXY_LABEL: "true"}))
         for stack in stacks:
@@ -289,10 +289,9 @@ def test_restore_explains_why_it_replaces_a_second_volume(tmp_path):
 
 @pytest.mark.slow
 def test_script_still_restores_one_volume_and_is_warned(tmp_path):
-    with open_site(tmp_path, level=13) as (project, owner):
+    with open_site(tmp_path) as (project, owner):
         fail_over_and_return(project, owner)
         one = f"volume restore shop_data --copy shop_data --node {owner}"
-        assert "feature level 14" in project.run(f"{one} --group").err
         assert f"restore the kept copies of shop_uploads on {owner} too" in project.succeed(one).err
         owners = list_owners(project)
         assert owners["shop_data"] == owner != owners["shop_uploads"]

@@ -19,7 +19,6 @@ from tests.sim.diagnostics.test_sim_findings import PORT, get_gateway
 def play(story, seed=1, managers=3, workers=1):
     async def run(cluster):
         await cluster.start(managers, workers)
-        await cluster.until("level 7", lambda: "" if cluster.store.feature_level >= 7 else "lower")
         receivers = SimReceivers(cluster)
         await receivers.add("ops")
         await story(cluster, receivers)

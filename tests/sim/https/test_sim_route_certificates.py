@@ -30,7 +30,6 @@ HOST = "shop.example.com"
 def play(story, managers=1):
     async def run(cluster):
         await cluster.start(managers, 0)
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         acme = SimAcme(cluster["m1"].now)
         await acme.attach(cluster)
         for node in await cluster.api("GET", "/nodes"):

@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
-from swarm_agent.core.network.model import view_parts
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -36,7 +35,6 @@ def play(story, workers=0):
         await c.start(1, workers)
         for host in c.hosts.values():
             host.engine.registry = {**host.engine.registry, **RELEASES}
-        await c.until("level 8", lambda: "" if c.store.feature_level >= 8 else "lower")
         await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
         await story(c)
 
@@ -277,17 +275,4 @@ def test_proxy_follows_the_password_file_and_fails_closed():
             "shop_users is not a valid htpasswd file: line 1" in (await find(c, "ROUTE_UNAVAILABLE"))[0].what
         )
 
-    play(story)
-
-
-def test_older_proxy_host_gets_no_task_of_a_restricted_service(monkeypatch):
-    async def story(c):
-        await create(c, labels={"swarm-agent.http.allow": "10.0.0.0/8"})
-        await c.create("open", Labels=ROUTE | {"swarm-agent.http.path": "/open"})
-        await asyncio.sleep(15)
-        view = c["m1"].process.daemon.member.parts.get(NodeRoutes).proxy.view
-        names = {route.id: route.service_name for route in view.routes}
-        assert (len(names), [names[one.route_id] for one in view.targets]) == (2, ["open"])
-
-    monkeypatch.delitem(view_parts._DECODERS, "targets")
     play(story)

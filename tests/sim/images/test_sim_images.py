@@ -43,7 +43,6 @@ FIRST, SECOND_IMAGE = MadeImage(BASE, make_layer(1)), MadeImage(BASE, make_layer
 def play(story, managers=3, workers=1, seed=1):
     async def run(cluster):
         await cluster.start(managers, workers)
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         await story(cluster)
 
     with simulation(seed) as sim:
@@ -320,7 +319,6 @@ def test_unused_build_yields_to_pressure_despite_its_tag(monkeypatch):
 
     async def story(cluster):
         m1 = cluster["m1"]
-        await cluster.until("level 11", lambda: "" if cluster.store.feature_level >= 11 else "lower")
         images = {name: MadeImage(make_layer(n)) for n, name in enumerate(("unused", "used", "pushed"))}
         await push(m1, "swarm.internal/pushed:1", images["pushed"])
         for name, image in images.items():
@@ -539,7 +537,6 @@ def test_blobs_outlast_a_leave_and_the_start_of_another_swarm():
         await push(host, NAME, FIRST)
         await cluster.leave("m1", force=True)
         await host.api("POST", "/swarm/init", {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": host.addr})
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
         await asyncio.sleep(70)
         assert await upload(host, FIRST) == 0
 
@@ -571,22 +568,3 @@ def test_concurrent_pushes_leave_the_tag_on_one_image():
         assert sorted(one["Tags"] for one in await host.api("GET", IMAGES)) == [[], ["latest"]]
 
     play(story, managers=1, workers=0)
-
-
-@pytest.mark.slow
-def test_older_nodes_get_no_task_and_older_swarms_no_upload():
-    async def story(cluster):
-        cluster.feature_level = 7
-        await cluster.start(1, 1)
-        await expect_error(501, "feature level 8", push(cluster["m1"], NAME, FIRST))
-        await cluster["m1"].stop()
-        cluster["m1"].feature_level = None
-        cluster["m1"].start()
-        await cluster.any_leader()
-        await cluster.until("level 8", lambda: "" if cluster.store.feature_level >= 8 else "lower")
-        await cluster.create("web", 2, image=await push(cluster["m1"], NAME, FIRST))
-        await cluster.until_running("web", 2)
-        assert {task.node_id for task in cluster.tasks("web")} == {cluster["m1"].node_id}
-
-    with simulation(1) as sim:
-        sim.run(story(sim.cluster))

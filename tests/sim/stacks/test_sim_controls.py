@@ -322,15 +322,6 @@ def test_stop_during_a_deployment_is_no_reason_for_a_rollback(project):
     assert project.cluster.service("shop_web").spec.task_template.container_spec.image == "web:2"
 
 
-def test_lower_feature_level_is_refused(tmp_path):
-    with open_project(tmp_path, level=11) as project:
-        project.up({"web": web(1)})
-        for line in ("stop", "stack rm --volumes --yes shop"):
-            output = project.run(line)
-            assert (output.code, "needs feature level 12" in output.err) == (2, True), output
-        assert project.list_states() == {"web": "healthy 1/1"}
-
-
 def test_inventory_starts_a_stopped_stack(project):
     project.write({"web": web(1)})
     options = {

@@ -160,14 +160,3 @@ def test_worker_whose_release_exits_with_0_can_be_rolled_back():
         await c.until_running("shop_worker", 1)
 
     play(story)
-
-
-def test_service_keeps_restarting_below_level_12(monkeypatch):
-    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= 11})
-
-    async def story(c):
-        assert (await deploy(c, db=DB))["State"] == "succeeded"
-        c["m1"].engine.fail(*c["m1"].engine.running(), 0)
-        await c.until("a new task runs", lambda: "" if c["m1"].engine.running() else "none does")
-
-    play(story)

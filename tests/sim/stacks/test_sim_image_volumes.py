@@ -232,7 +232,6 @@ def test_switch_with_volume_labels_begins_on_the_nodes_of_the_data(labels):
         c, world.is_pinned = world.cluster, False
         await c.start(1, 2)
         await c.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
-        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
         for name in ("m1", "w1", "w2"):
             c[name].engine.registry = {**c[name].engine.registry, **IMAGES}
         await release(c, database(labels={}, replicas=3))

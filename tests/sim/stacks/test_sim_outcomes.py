@@ -29,7 +29,6 @@ def play(story):
     async def run(c):
         await c.start(1, 0)
         c["m1"].engine.registry = {**c["m1"].engine.registry, **RELEASES}
-        await c.until("level 8", lambda: "" if c.store.feature_level >= 8 else "lower")
         await story(c)
 
     with simulation(1) as sim:

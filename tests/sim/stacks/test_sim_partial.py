@@ -4,11 +4,10 @@ import base64
 import json
 from unittest import mock
 
-import msgspec
 import pytest
 
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.stacks.api import held_changes, stacks
+from swarm_agent.stacks.api import held_changes
 from tests.lib.deployments import judge
 from tests.lib.deployments.stories import Service, Story, edit
 from tests.lib.fake_engine import Program
@@ -296,24 +295,6 @@ def test_wrong_requests_change_nothing(project):
         body = json.dumps({"Spec": {}, **more}).encode()
         assert project.swarm.exchange("POST", f"{STACK}/deploy", body)[0] == 400
     assert project.call("GET", "/swarm-agent/stacks") == []
-
-
-def test_option_is_refused_while_a_manager_may_ignore_it(tmp_path):
-    with open_project(tmp_path, level=13) as project:
-        project.write({"web": OLD, "db": OLD})
-        assert "needs feature level 14" in project.run(f"{DEPLOY} --only web").err
-        assert "needs feature level 14" in apply(project, only=["web"])["msg"]
-        assert project.swarm.exchange("POST", f"{STACK}/deploy", b'{"Spec": {}, "Only": ["web"]}')[0] == 501
-        assert project.call("GET", "/swarm-agent/stacks") == []
-
-
-def test_older_agent_is_named_as_the_cause(project, monkeypatch):
-    known = [(one.encode_name, object, None) for one in msgspec.structs.fields(stacks.ComposeRequest)]
-    older = msgspec.defstruct("Older", [one for one in known if one[0] != "Only"], forbid_unknown_fields=True)
-    monkeypatch.setattr(stacks, "ComposeRequest", older)
-    project.write({"web": OLD, "db": OLD})
-    assert "--only needs swarm-agent 0.12.0" in project.run(f"{DEPLOY} --only web").err
-    assert "only: needs swarm-agent 0.12.0" in apply(project, only=["web"])["msg"]
 
 
 def test_module_is_idempotent_and_the_lists_do_not_prune_the_stack(project):

@@ -40,15 +40,14 @@ async def find_host(c):
     return c.host_of(node)
 
 
-def play(story, level=NEWEST):
+def play(story):
     def prepare(host):
         host.settings.update(source_guard=True)
-        host.feature_level = level
 
     async def run(c):
         c.prepare_host = prepare
         await c.start(1, 2)
-        await c.until("the level", lambda: "" if c.store.feature_level == level else "lower")
+        await c.until("the level", lambda: "" if c.store.feature_level == NEWEST else "lower")
         await story(c)
 
     with simulation(1) as sim:
@@ -90,7 +89,7 @@ def test_services_share_a_writable_file_unless_they_are_restricted(tmp_path, pol
                 "ReadOnly": is_read_only,
             }
 
-    play(story, level=11)
+    play(story)
 
 
 def test_host_folder_guides_placement_and_outlives_the_stack(tmp_path):
@@ -236,12 +235,3 @@ def test_only_a_node_within_the_constraints_delays_a_new_data_folder(tmp_path):
         await find_host(c)
 
     play(story)
-
-
-def test_lower_level_keeps_bind_mounts(tmp_path):
-    async def story(c):
-        assert "./conf must exist on the nodes" in (await deploy(c, tmp_path))["Notes"][0]
-        mounts = c.service("shop_a").spec.task_template.container_spec.mounts
-        assert [one.source for one in mounts] == [f"{tmp_path}/conf", f"{tmp_path}/data"]
-
-    play(story, 9)

@@ -6,7 +6,6 @@ import pytest
 
 from swarm_agent.core.agent.usage.cgroups import UsageCounters
 from swarm_agent.core.agent.usage.usage_sampler import UsageReading
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.https.node.part import NodeRoutes
@@ -37,7 +36,6 @@ def play(story):
         await c.start(1, 0)
         c["m1"].engine.registry = {**c["m1"].engine.registry, **RELEASES}
         c["m1"].read_usage = lambda _containers: UsageReading(UsageCounters(), {})
-        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
         await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
         await story(c)
 
@@ -81,11 +79,6 @@ async def deploy(c, image, labels, **options):
         if stack["Outcome"]["State"] != "pending":
             return stack["Outcome"]["State"], stack
     raise AssertionError("the deployment does not end")
-
-
-def forget_results(monkeypatch):
-    """Stay at a level without results, where an automatic rollback knows no last good deployment."""
-    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= 11})
 
 
 def list_ready(c):
@@ -296,11 +289,8 @@ def test_outage_that_hits_the_old_tasks_too_is_a_warning():
     play_with_traffic("errors:1", story)
 
 
-@pytest.mark.parametrize("options", [{}, {"guarded": True}, {"update": {"FailureAction": "rollback"}}])
-def test_release_that_fails_like_the_one_before_fails_without_a_rollback(monkeypatch, options):
-    if "guarded" in options:
-        forget_results(monkeypatch)
-
+@pytest.mark.parametrize("options", [{}, {"update": {"FailureAction": "rollback"}}])
+def test_release_that_fails_like_the_one_before_fails_without_a_rollback(options):
     async def story(c):
         assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
         for image in ("errors:2", "errors:3"):
@@ -313,17 +303,13 @@ def test_release_that_fails_like_the_one_before_fails_without_a_rollback(monkeyp
     play_with_traffic("web:1", story)
 
 
-@pytest.mark.parametrize("guarded", [False, True])
-def test_release_must_pass_the_check_that_the_one_before_failed(monkeypatch, guarded):
-    if guarded:
-        forget_results(monkeypatch)
-
+def test_release_must_pass_the_check_that_the_one_before_failed():
     async def story(c):
         await deploy(c, "web:1", CHECKED, order="stop-first")
         assert (await deploy(c, "errors:1", CHECKED, order="stop-first"))[0] == "failed"
-        state, stack = await deploy(c, "errors:2", CHECKED, order="stop-first", guarded=guarded)
+        state, stack = await deploy(c, "errors:2", CHECKED, order="stop-first")
         assert (state, list_ready(c), len(stack["Deployments"])) == ("failed", [], 3)
-        assert (await deploy(c, "warms:1", CHECKED, order="stop-first", guarded=guarded))[0] == "succeeded"
+        assert (await deploy(c, "warms:1", CHECKED, order="stop-first"))[0] == "succeeded"
 
     play(story)
 
@@ -436,14 +422,10 @@ def test_backend_that_fails_the_route_fails_the_deployment(labels, guarded, acti
     play_with_backend("web:1", labels, story)
 
 
-@pytest.mark.parametrize("guarded", [False, True])
-def test_backend_that_fails_like_the_one_before_fails_without_a_rollback(monkeypatch, guarded):
-    if guarded:
-        forget_results(monkeypatch)
-
+def test_backend_that_fails_like_the_one_before_fails_without_a_rollback():
     async def story(c):
-        for image, option in (("errors:1", False), ("errors:2", guarded)):
-            state, _ = await deploy(c, "web:1", FAIL, guarded=option, peers=[build_backend(image)])
+        for image in ("errors:1", "errors:2"):
+            state, _ = await deploy(c, "web:1", FAIL, peers=[build_backend(image)])
             assert (state, list_ready(c)) == ("failed", [image, "web:1"])
         assert (await deploy(c, "web:1", FAIL, peers=[build_backend("warms:1")]))[0] == "succeeded"
 

@@ -204,7 +204,6 @@ def test_result_is_one_write_and_then_costs_nothing():
 
 def test_new_leader_stores_the_results():
     async def story(c):
-        await c.until("level 12", lambda: "" if c.store.feature_level >= 12 else "lower")
         await cluster.deploy(
             c, cluster.service("api", "crash:1"), cluster.service("web", "web:1"), guarded=False
         )

@@ -2,12 +2,10 @@
 
 import asyncio
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control.route_errors import describe_inherited
-from swarm_agent.core.objects import features
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
 from tests.sim.stacks import test_sim_release_checks as requests
@@ -15,12 +13,7 @@ from tests.sim.stacks.test_sim_outcomes import STACK, deploy, play, release, rou
 
 
 async def start(c, *services):
-    await c.until("level 10", lambda: "" if c.store.feature_level >= 10 else "lower")
     assert (await release(c, *services))["State"] == "succeeded"
-
-
-def limit_level(monkeypatch, most):
-    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= most})
 
 
 async def preview(c, **body):
@@ -159,19 +152,15 @@ def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, r
 
 
 @pytest.mark.parametrize(
-    ("level", "works", "target"),
+    ("works", "target"),
     [
-        (12, (False, False), 1),
-        (12, (False, True, False), 2),
-        (12, (True, False, False), 2),
-        (11, (False, False, False), 1),
-        (11, (False, True, False), 2),
-        (11, (True, False, False), 2),
+        ((False, False), 1),
+        ((False, True, False), 2),
+        ((True, False, False), 2),
     ],
 )
-def test_verdict_before_a_rotation_outlives_the_task_history(monkeypatch, level, works, target):
+def test_verdict_before_a_rotation_outlives_the_task_history(works, target):
     """``works``: whether the image works with each version of the secret."""
-    limit_level(monkeypatch, level)
 
     async def story(c):
         with_secret, registry = await create_secret(c), c["m1"].engine.registry
@@ -193,12 +182,10 @@ def test_verdict_before_a_rotation_outlives_the_task_history(monkeypatch, level,
 
 
 @pytest.mark.parametrize(
-    ("level", "works", "target"),
-    [(12, (False, False), 1), (12, (False, True), 1), (12, (True, False), 2), (11, (False, False, False), 1)],
+    ("works", "target"),
+    [((False, False), 1), ((False, True), 1), ((True, False), 2)],
 )
-def test_failure_of_requests_outlives_a_rotation(monkeypatch, level, works, target):
-    limit_level(monkeypatch, level)
-
+def test_failure_of_requests_outlives_a_rotation(works, target):
     async def story(c):
         spec, registry = (await create_secret(c))("app:1"), c["m1"].engine.registry
         first, *later = (Program() if one else registry["errors:1"] for one in works)
@@ -260,21 +247,6 @@ def test_bad_rotation_is_not_blamed_on_a_deployment_without_tasks():
     play(story)
 
 
-def test_failed_deployment_is_skipped_despite_a_rotation_at_level_10(monkeypatch):
-    limit_level(monkeypatch, 10)
-
-    async def story(c):
-        with_secret = await create_secret(c)
-        await start(c, with_secret("web:1"))
-        await release(c, with_secret("crashes:1"))
-        await rotate(c)
-        assert (c.store.feature_level, c.service("shop_web").unproven_revisions) == (10, ())
-        await release(c, with_secret("web:2"))
-        assert (await preview(c))["To"] == 1
-
-    play(story)
-
-
 def test_slow_start_is_no_failure_in_the_history():
     async def story(c):
         await start(c, routed("web:1"))
@@ -299,16 +271,13 @@ def test_deployment_whose_service_was_rolled_back_on_request_is_skipped():
     play(story)
 
 
-@pytest.mark.parametrize(("level", "target"), [(11, 3), (12, 1)])
-def test_failed_service_that_a_later_deployment_kept_is_not_restored(monkeypatch, level, target):
-    limit_level(monkeypatch, level)
-
+def test_failed_service_that_a_later_deployment_kept_is_not_restored():
     async def story(c):
         await start(c, routed("web:1"), service("db", "web:1"))
         await release(c, routed("crashes:1"), service("db", "web:1"))
         await release(c, routed("crashes:1"), service("db", "web:2"))
         await release(c, routed("crashes:1"), service("db", "web:2", replicas=2))
-        assert (await preview(c))["To"] == target
+        assert (await preview(c))["To"] == 1
         await release(c, routed("web:2"), service("db", "web:2", replicas=2))
         assert (await preview(c))["To"] == 1
 
@@ -339,31 +308,5 @@ def test_second_rollback_does_not_return_to_the_failure():
         assert (await c.api("POST", f"{STACK}/rollback", {}))["To"] == 1
         with pytest.raises(ApiError, match="the previous deployment, 2, has failed"):
             await preview(c)
-
-    play(story)
-
-
-def test_results_are_not_stored_below_their_level(monkeypatch):
-    limit_level(monkeypatch, 11)
-
-    async def story(c):
-        await start(c, routed("web:1"))
-        outcome = await release(c, routed("crashes:1"), guarded=True)
-        assert (outcome["State"], outcome["Cause"], outcome["Results"]) == ("rolled back", "task_ended", [])
-        stored = msgspec.json.encode(c.store.stacks.get("shop"))
-        assert not any(f'"{key}"'.encode() in stored for key in ("result", "blamed", "returns_to"))
-
-    play(story)
-
-
-def test_failure_is_not_stored_below_its_level(monkeypatch):
-    limit_level(monkeypatch, 11)
-
-    async def story(c):
-        await start(c, routed("web:1"))
-        await release(c, routed("crashes:1"))
-        monkeypatch.setattr(features, "LEVEL_10", features.latest() + 1)
-        await deploy(c, routed("web:2"))
-        assert [one.failure for one in c.store.stacks.get("shop").deployments] == [""] * 3
 
     play(story)

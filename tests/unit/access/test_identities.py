@@ -26,7 +26,7 @@ from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.api.router import Api
 from swarm_agent.core.http.server import HttpServer
 from swarm_agent.core.manager.audit import AuditLog
-from swarm_agent.core.objects import commands, features
+from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity
 from swarm_agent.core.rpc.messages import Order
@@ -102,8 +102,6 @@ def test_invalid_identity_is_rejected(tmp_path):
         ):
             assert cause in (await home.refusal("POST", f"{PATH}/{name}", VIEWER | changes))[1]
         assert [one["Name"] for one in await home.get(PATH)] == ["first"]
-        home.backend.put(replace(home.backend.store.cluster, feature_level=features.LEVEL_7))
-        assert (await home.refusal("POST", f"{PATH}/a", VIEWER))[0] == 501
 
     play(tmp_path, story)
 

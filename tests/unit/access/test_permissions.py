@@ -44,7 +44,7 @@ async def deploy(home):
     about = replace(node.description, volumes=("blog_data", "shop_data"), volume_tools=("restic",))
     backend.put(
         replace(store.cluster, spec=replace(store.cluster.spec, labels=target)),
-        replace(node, description=about, feature_level=10),
+        replace(node, description=about),
     )
     for stack in ("shop", "blog"):
         labels = {STACK_LABEL: stack, f"{BACKUP}target": "far", f"{BACKUP}consistency": "stop"}
@@ -247,18 +247,15 @@ def test_backup_covers_only_own_volumes_and_settings(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("level", "path", "body", "error"),
+    ("path", "body", "error"),
     [
-        (10, "policies", {"Policies": {"shop": {"allow": "shell"}}}, "not one of backup, exec, run"),
-        (9, "policies", {"Policies": {"shop": {"allow": "run"}}}, "needs feature level 10"),
-        (9, "services/web/runs", COMMAND, "need feature level 10"),
-        (10, "services/web/runs", {"Cmd": []}, "the command is empty"),
-        (10, "services/web/runs", {**COMMAND, "Image": "other"}, "unknown field"),
+        ("policies", {"Policies": {"shop": {"allow": "shell"}}}, "not one of backup, exec, run"),
+        ("services/web/runs", {"Cmd": []}, "the command is empty"),
+        ("services/web/runs", {**COMMAND, "Image": "other"}, "unknown field"),
     ],
 )
-def test_invalid_request_is_rejected(tmp_path, level, path, body, error):
+def test_invalid_request_is_rejected(tmp_path, path, body, error):
     async def story(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
         assert error in (await home.refusal("POST", f"/swarm-agent/{path}", body))[1]
 
     play(tmp_path, story)

@@ -157,7 +157,7 @@ def test_suspended_keys_make_room_and_invalid_entries_delay_no_suspension(run):
 def test_identities_from_before_level_15_are_adopted(run):
     async def story(swarm):
         kept, early, late = (make_ssh_key() for _ in range(3))
-        swarm.set_level(features.LEVEL_14)
+        swarm.set_level(features.PREVIOUS)
         await swarm.declare(ann=entry(kept, early, late), bob=entry())
         (warning,) = (await swarm.declare(ann=entry(kept, late)))["warnings"]
         assert "keep their access: bob, because a suspension needs feature level 15" in warning
@@ -215,7 +215,7 @@ def test_key_is_confirmed_at_a_pinned_level_unless_the_leader_may_be_older(run):
         )
 
     async def story(swarm):
-        swarm.set_level(features.LEVEL_14)
+        swarm.set_level(features.PREVIOUS)
         await swarm.declare(ann=entry())
         swarm.add_certificate("ann")
         before = swarm.rows.get("ann")

@@ -45,9 +45,7 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
     service = resolve(backend.store, Service, wanted)
     insert = flag(request, "insertDefaults")
     nowhere = held_everywhere(backend.store, service)
-    return json_response(
-        views.service(service, nowhere=nowhere, insert_defaults=insert, level=backend.store.feature_level)
-    )
+    return json_response(views.service(service, nowhere=nowhere, insert_defaults=insert))
 
 
 async def parse_create(backend: Reader, request: Request) -> CreateService:
@@ -55,7 +53,7 @@ async def parse_create(backend: Reader, request: Request) -> CreateService:
         await _parse_startable(backend, request),
         request.header("x-registry-auth"),
         given_id(request),
-        list_replaced(request, backend.store.feature_level),
+        list_replaced(request),
         flag(request, "startable"),
     )
 
@@ -76,7 +74,7 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
         version,
         await _parse_startable(backend, request),
         request.header("x-registry-auth"),
-        list_replaced(request, backend.store.feature_level),
+        list_replaced(request),
         flag(request, "startable"),
     )
 

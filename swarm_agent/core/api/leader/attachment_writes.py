@@ -16,7 +16,6 @@ from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.scheduler.usage import bare
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.network.model.plan import is_ipv4
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.core.objects.errors import (
@@ -93,9 +92,12 @@ def _merge(backend: Leader, id_: str, command: AttachContainer) -> Attachment:
         if old is not None and old.address and part.requested in ("", bare(old.address)):
             part = msgspec.structs.replace(old, aliases=part.aliases)
         parts[part.network_id] = part
-    state = command.state if backend.store.feature_level >= features.LEVEL_4 else "running"
     return msgspec.structs.replace(
-        now, name=command.container or now.name, networks=tuple(parts.values()), refused="", state=state
+        now,
+        name=command.container or now.name,
+        networks=tuple(parts.values()),
+        refused="",
+        state=command.state,
     )
 
 

@@ -25,7 +25,7 @@ from swarm_agent.core.api.leader import (
 from swarm_agent.core.api.leader.writes import ActingLeader, check_policies, list_starting, run_surveys
 from swarm_agent.core.api.local_accounts import find_account
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response
-from swarm_agent.core.objects import commands, features
+from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.commands import AnyCommand
 from swarm_agent.core.objects.errors import NotLeading, SwarmError
 from swarm_agent.core.objects.stored.identity_records import ClientCredential
@@ -109,8 +109,7 @@ async def _send(
     own = backend.store.nodes.get(backend.node_id)
     host = own.description.hostname if own is not None else backend.node_id
     is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
-    is_recorded = is_deployment and backend.store.feature_level >= features.LEVEL_13
-    account = await find_account(client) if is_recorded else ""
+    account = await find_account(client) if is_deployment else ""
     order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}")
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader

@@ -14,9 +14,8 @@ from swarm_agent.core.api.leader.writes import must_be_free, write_until
 from swarm_agent.core.api.resolve import resolve, the_cluster
 from swarm_agent.core.control import subnets
 from swarm_agent.core.http.server import HttpError, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
-from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec, Unimplemented
+from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults, driver_options, validate
 from swarm_agent.core.objects.spec.specs import NetworkCreate
@@ -43,10 +42,6 @@ async def create(backend: Leader, command: CreateNetwork) -> Response:
 def created(backend: Leader, view: View, id_: str, spec: NetworkCreate) -> Network:
     """A new network as it would be stored. Raises if the spec is invalid or conflicts with other objects."""
     validate.network(spec)
-    if "." in (spec.name or "") and (level := the_cluster(view).feature_level) < features.LEVEL_11:
-        raise Unimplemented(
-            f"a name with a dot needs feature level 11, and this swarm is at level {level}: upgrade every manager"
-        )
     predefined = (spec.name or "").lower() in ("bridge", "host", "none")
     if predefined or name_is_taken(view.networks, spec.name or ""):
         raise HttpError(409, f"network with name {spec.name} already exists")

@@ -18,7 +18,6 @@ from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.slot_volumes import is_tracked
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.http.server import HttpError, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.core.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
@@ -135,12 +134,9 @@ async def run(backend: Leader, command: RunJob) -> Response:
 
 
 def check_overlap(store: Store, service: Service) -> None:
-    """Raise if the service is a job whose schedule forbids replacing its active run.
-
-    Below feature level 10, the manager that forwards a request may drop its ``force``.
-    """
+    """Raise if the service is a job whose schedule forbids replacing its active run."""
     schedule = options(service.spec.labels).schedule
-    if schedule is None or schedule.overlap != "forbid" or store.feature_level < features.LEVEL_10:
+    if schedule is None or schedule.overlap != "forbid":
         return
     if active := _describe_active_run(store, service):
         raise FailedPrecondition(

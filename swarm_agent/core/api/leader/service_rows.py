@@ -117,9 +117,8 @@ def updated(
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
         raise Unimplemented("service mode change is not allowed")
-    if backend.store.feature_level >= features.LEVEL_4:
-        template = implied.keep_stored(spec.task_template, now.spec.task_template)
-        spec = msgspec.structs.replace(spec, task_template=template)
+    template = implied.keep_stored(spec.task_template, now.spec.task_template)
+    spec = msgspec.structs.replace(spec, task_template=template)
     spec = filled_values.prepare_write(keep_live_count(spec, now.spec), now.spec)
     contents = resolve_contents(view, spec, now, versions)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
@@ -134,8 +133,7 @@ def updated(
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
     )
-    if backend.store.feature_level >= features.LEVEL_11:
-        changed = private_ports.remember_addresses(now, changed)
+    changed = private_ports.remember_addresses(now, changed)
     changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())

@@ -12,24 +12,17 @@ from swarm_agent.core.ca.root import Roots, without_root
 from swarm_agent.core.ca.tokens import new_token
 from swarm_agent.core.ca.unlock import new_unlock_key
 from swarm_agent.core.http.server import Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import UpdateSwarm
-from swarm_agent.core.objects.errors import FailedPrecondition, Unimplemented
+from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.labels import encryption
-from swarm_agent.core.objects.labels.options import KEEP_IMAGES, RECOMMENDED_DEFAULTS
 from swarm_agent.core.objects.spec import validate, without_effect
 from swarm_agent.core.objects.spec.defaults import cluster_defaults
 from swarm_agent.core.objects.stored.records import Cluster, UnlockKey
 from swarm_agent.core.store import Delete, Put
 
-_LABEL_LEVELS = {KEEP_IMAGES: features.LEVEL_8, RECOMMENDED_DEFAULTS: features.LEVEL_11}
-
 
 async def update(backend: Leader, command: UpdateSwarm) -> Response:
     validate.cluster(command.spec)
-    for label, level in _LABEL_LEVELS.items():
-        if label in (command.spec.labels or {}) and backend.store.feature_level < level:
-            raise Unimplemented(f"the label {label} needs feature level {level}: upgrade all managers")
     record = the_cluster(backend.store)
     wanted = external.checked(command.spec.ca_config, record.root_ca)
     filled = cluster_defaults(command.spec)

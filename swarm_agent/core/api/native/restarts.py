@@ -10,10 +10,7 @@ from swarm_agent.core.objects.limits import LONGEST_RESTART_S
 
 
 async def announce(backend: Backend, request: Request) -> Response:
-    """``POST /swarm-agent/announce-restart?seconds=N``.
-
-    It has no body, because an older agent's 404 could close the connection while the client still writes it.
-    """
+    """``POST /swarm-agent/announce-restart?seconds=N``."""
     text = request.query.get("seconds", "")
     if not re.fullmatch("[0-9]{1,9}", text) or not 1 <= int(text) <= LONGEST_RESTART_S:
         raise HttpError(400, f"seconds must be a number from 1 to {LONGEST_RESTART_S:.0f}, not {text!r}")

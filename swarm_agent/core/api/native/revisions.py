@@ -9,7 +9,6 @@ from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import (
     PauseUpdate,
     Rebalance,
@@ -66,29 +65,22 @@ async def parse_pause(backend: Reader, request: Request, wanted: str) -> PauseUp
     return PauseUpdate(wanted)
 
 
-async def parse_registry_auth(backend: Reader, request: Request, wanted: str) -> SetRegistryAuth:
+async def parse_registry_auth(backend: Reader, request: Request, wanted: str) -> SetRegistryAuth:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/registry-auth``."""
     header = request.header("x-registry-auth")
     if not header:
         raise HttpError(400, "the header X-Registry-Auth is required")
-    if backend.store.feature_level < features.LEVEL_4:
-        raise HttpError(501, "changing only registry credentials needs feature level 4: upgrade all managers")
     return SetRegistryAuth(wanted, header)
 
 
 async def parse_retry(backend: Reader, request: Request, wanted: str) -> RetryService:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/retry``."""
-    if backend.store.feature_level < features.LEVEL_6:
-        raise HttpError(
-            501,
-            "retrying tasks needs feature level 6: upgrade all managers, or use docker service update --force",
-        )
     return RetryService(wanted)
 
 
-async def parse_run(backend: Reader, request: Request, wanted: str) -> RunJob:
-    """``POST /swarm-agent/services/{id}/run``. Below feature level 10, every run replaces an active one."""
-    return RunJob(wanted, force=flag(request, "force") and backend.store.feature_level >= features.LEVEL_10)
+async def parse_run(backend: Reader, request: Request, wanted: str) -> RunJob:  # noqa: ARG001
+    """``POST /swarm-agent/services/{id}/run``."""
+    return RunJob(wanted, force=flag(request, "force"))
 
 
 async def parse_rebalance(backend: Reader, request: Request) -> Rebalance:  # noqa: ARG001

@@ -21,7 +21,6 @@ from swarm_agent.core.http.hijacked_streams import splice
 from swarm_agent.core.http.multiplexing import PROTOCOL, SUPPORT_HEADER, MultiplexedStream, Multiplexer
 from swarm_agent.core.http.server import HANDED_OVER, ClientConnection, HttpError, Request, Response
 from swarm_agent.core.objects.errors import SwarmError
-from swarm_agent.core.objects.features import LEVEL_14
 from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.core.rpc.messages import ContainerPort
 from swarm_agent.core.store import Store
@@ -33,7 +32,10 @@ _audited: WeakKeyDictionary[Store, dict[tuple[str, str], float]] = WeakKeyDictio
 
 
 async def forward(backend: Reader, request: Request, wanted: str) -> object:
-    """``POST /swarm-agent/tasks/{id}/forward``. Without the header Upgrade, it only checks the request."""
+    """``POST /swarm-agent/tasks/{id}/forward``. Without the header Upgrade, it only checks the request.
+
+    With it, the route carries one connection, which is how swarmctl of the previous release forwards ports.
+    """
     task, target = _authorize(backend, request, wanted, request.query.get("port", ""))
     if not request.header("upgrade"):
         return Response(204, headers=((SUPPORT_HEADER, PROTOCOL),))
@@ -79,9 +81,7 @@ def _authorize(backend: Reader, request: Request, wanted: str, port: str) -> tup
     task = authorize_task(backend, request, wanted)
     if not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 1 << 16):
         raise HttpError(400, "port must be a number from 1 to 65535")
-    target = ContainerPort(get_container(task), int(port))
-    _check_level(get_unscoped(backend).store, task)
-    return task, target
+    return task, ContainerPort(get_container(task), int(port))
 
 
 async def _connect(backend: Reader, request: Request, task: Task, target: ContainerPort) -> socket.socket:
@@ -95,16 +95,6 @@ async def _connect(backend: Reader, request: Request, task: Task, target: Contai
 async def _switch(client: ClientConnection, protocol: str) -> None:
     headers = [("Connection", "Upgrade"), ("Upgrade", protocol)]
     await client.send(h11.InformationalResponse(status_code=101, headers=headers, reason=b"UPGRADED"))
-
-
-def _check_level(store: Store, task: Task) -> None:
-    if store.feature_level < LEVEL_14:
-        advice = "upgrade all managers, and unset swarm_agent_feature_level"
-        raise HttpError(501, f"port forwarding needs feature level 14: {advice}")
-    node = store.nodes.get(task.node_id)
-    if node is not None and node.feature_level < LEVEL_14:
-        name = node.description.hostname
-        raise HttpError(501, f"the agent of node {name} is too old to forward ports: upgrade it to 0.12")
 
 
 async def _audit(backend: Reader, request: Request, text: str) -> None:

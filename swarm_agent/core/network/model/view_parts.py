@@ -86,8 +86,8 @@ ENTRIES: dict[str, Any] = {
     "published": Published,  # INGRESS, by service
     "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
     "route": ProxyRoute,  # PROXY, by id
-    "target": ProxyTarget,  # PROXY, by task
-    "targets": tuple[ProxyTarget, ...],  # PROXY, by task: those that older proxy hosts must not use
+    "target": ProxyTarget,  # PROXY, by task: only from a leader of the previous release
+    "targets": tuple[ProxyTarget, ...],  # PROXY, by task
     "fronts": TrustedFronts,  # PROXY
     "certificate": HostCertificate,  # PROXY, by host name
     "thumbprint": str,  # PROXY

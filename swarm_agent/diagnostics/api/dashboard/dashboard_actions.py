@@ -48,7 +48,6 @@ from swarm_agent.diagnostics.api.dashboard.serving import (
 )
 from swarm_agent.diagnostics.dashboard.layout import PATH, build_url, count, render, slot
 from swarm_agent.diagnostics.views.overview import SwarmFacts
-from swarm_agent.stacks.api import stacks
 from swarm_agent.status.task_facts import node_name
 
 Form = Mapping[str, str]
@@ -168,8 +167,7 @@ def _command(backend: Reader, form: Form) -> tuple[AnyCommand, str]:
     return UpdateService(service.id, version, _changed(backend, service, form)), back
 
 
-def _parse_stack_rollback(backend: Reader, form: Form) -> RollBackStack:
-    stacks.require_fingerprints(backend)
+def _parse_stack_rollback(backend: Reader, form: Form) -> RollBackStack:  # noqa: ARG001
     if not form.get("stack"):
         raise HttpError(400, "stack: the name of a stack is required")
     return RollBackStack(form["stack"], _number(form, "to"))

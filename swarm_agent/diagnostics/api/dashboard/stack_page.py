@@ -7,7 +7,6 @@ import asyncio
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Request, Response
-from swarm_agent.core.objects import features
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import coverage
 from swarm_agent.data.map import homes
@@ -44,7 +43,6 @@ async def _show_stack(backend: Reader, request: Request, facts: SwarmFacts, name
         "findings": own.troubles,
         "rows": rows,
         "other_data": [row for key, row in data.items() if key not in volumes],
-        "is_recorded": backend.store.feature_level >= features.LEVEL_10,
         "read_only": is_read_only(request),
     }
     return headed(await asyncio.to_thread(render, "stack", facts, stack=stack, **values))

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.stacks.compose.relative.paths import LocalPath
 
@@ -32,6 +33,10 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     allow_empty: tuple[str, ...] = ()
     send_files: tuple[str, ...] = ()
     only: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if any(one.kind in ("data", "database") and one.unsent is None for one in self.mounts.values()):
+            raise ValueError(f"a data folder lacks the field Unsent: {features.OLD_CLIENT}")
 
     @property
     def folder(self) -> str:

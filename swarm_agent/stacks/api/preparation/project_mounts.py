@@ -11,9 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.access.api.scoped_backend import ScopedBackend
 from swarm_agent.core.api import readiness
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery
-from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.contents import content_ids
@@ -49,14 +47,11 @@ async def resolve_relative_mounts(
 ) -> Project | NeededMounts:
     """Return the project with its final mounts and the notes about them, or what the client has to send."""
     paths = await asyncio.to_thread(list_paths, project, folder)
-    project = check_declared(_check_consent(backend, project, paths, consent), folder, paths, consent)
+    project = check_declared(_check_consent(project, paths, consent), folder, paths, consent)
     if not paths:
         return project
-    if not readiness.is_managing(backend) or backend.store.feature_level < features.LEVEL_10:
-        text = (
-            "must exist on the nodes, because only managers at feature level 10 can send it. Upgrade them, "
-            "or declare it under configs"
-        )
+    if not readiness.is_managing(backend):
+        text = "must exist on the nodes, because only a manager can send it. Connect to one"
         return replace(project, notes=(*project.notes, *(path.remark(text) for path in paths)))
     if len(paths) > MAX_PATHS:
         text = (
@@ -96,18 +91,8 @@ async def resolve_relative_mounts(
     return resolve_folders(coverage.add_directories(project, local) if coverage else project, paths)
 
 
-def _check_consent(
-    backend: Reader, project: Project, paths: Sequence[MountedPath], consent: MountConsent
-) -> Project:
+def _check_consent(project: Project, paths: Sequence[MountedPath], consent: MountConsent) -> Project:
     """Only warn of an unknown path, because its service may be in an inactive profile."""
-    if (
-        consent.send_files
-        and readiness.is_managing(backend)
-        and backend.store.feature_level < features.LEVEL_11
-    ):
-        raise FailedPrecondition(
-            "sending the files of a data folder needs feature level 11: upgrade all managers"
-        )
     allowed = {one for one in consent.allow_empty if posixpath.basename(one) != ENV_FILE}
     unknown = sorted((allowed | consent.send_files) - {path.absolute for path in paths})
     place = next(iter(project.fields.values())).place
@@ -133,7 +118,7 @@ async def _find_left_data(
     backend: Reader, folder: str, paths: Sequence[MountedPath], deployed: DeployedMounts
 ) -> list[LeftData]:
     """Search the nodes for Compose's data. Raises BadProject if one cannot search for a new path."""
-    if not paths or backend.store.feature_level < features.LEVEL_11:
+    if not paths:
         return []
     new = [path for path in paths if not deployed.is_known(path)]
     projects = [paths[0].stack.lower(), *([posixpath.basename(folder).lower()] if new else [])]

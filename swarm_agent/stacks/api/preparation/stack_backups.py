@@ -6,14 +6,12 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.volume_options import describe_unknown_target, list_targets
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import StackBackup
 from swarm_agent.core.store import Store
 from swarm_agent.core.store.policies import get_policy
 from swarm_agent.data.backups.control import stack_labels
-from swarm_agent.data.failover import stack_standbys
 from swarm_agent.stacks.compose.backups import KEY
 from swarm_agent.stacks.compose.relative.paths import MountedPath
 from swarm_agent.stacks.compose.sources import Remark
@@ -41,14 +39,6 @@ def resolve_folders(project: Project, paths: list[MountedPath]) -> Project:
     return replace(project, spec=replace(project.spec, backup=backup, standbys=standbys))
 
 
-def check_standbys(store: Store, project: Project) -> None:
-    """Raise BadProject if a manager would ignore the standbys. The leader checks the hosts."""
-    if project.spec.standbys is not None and store.feature_level < features.LEVEL_12:
-        key = stack_standbys.KEY
-        text = "it needs feature level 12: upgrade all managers"
-        raise BadProject((Remark(*project.fields[key].place, key, text),))
-
-
 def check_backup(store: Store, project: Project, *, is_admin: bool) -> Project:
     """Return the project with notes on its backups. Raises BadProject."""
     backup = project.spec.backup
@@ -67,8 +57,6 @@ def check_backup(store: Store, project: Project, *, is_admin: bool) -> Project:
 def _find_error(
     store: Store, stack: str, backup: StackBackup, targets: Mapping[str, object], *, is_admin: bool
 ) -> str:
-    if store.feature_level < features.LEVEL_11:
-        return "it needs feature level 11: upgrade all managers"
     if backup.host_paths and (not is_admin or get_policy(store, stack) is not None):
         return "only admins may back up host paths, in stacks without a policy"
     if is_admin and backup.target not in targets:  # the policy decides for others, who may not see targets

@@ -2,7 +2,7 @@
 
 A device is mapped if the service already has it. Otherwise the first rule that applies leaves it out:
 
-1. The swarm is below feature level 10, the stack is restricted, or the client is no admin.
+1. The stack is restricted, or the client is no admin.
 2. No node has it among those that the constraints, the service's data and its other devices allow.
 3. A node lacks it on which a task has to run: any node of a global service, or one with a slot's volume.
 """
@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import host_paths
@@ -41,9 +40,7 @@ async def apply_host_paths(backend: Reader, project: Project, *, is_admin: bool)
     if not paths:
         return project
     refusal = ""
-    if store.feature_level < features.LEVEL_10:
-        refusal = "they need feature level 10, so upgrade all managers"
-    elif not is_admin or get_policy(store, project.name) is not None:
+    if not is_admin or get_policy(store, project.name) is not None:
         refusal = "only admins may map them, in stacks without a policy"
     elif len(paths) > host_paths.MAX_PATHS:
         raise InvalidSpec(f"the stack has more than {host_paths.MAX_PATHS} host paths, so split the stack")

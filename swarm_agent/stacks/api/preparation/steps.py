@@ -26,7 +26,7 @@ from swarm_agent.stacks.api.preparation import image_digests
 from swarm_agent.stacks.api.preparation.build_platforms import assign_platforms
 from swarm_agent.stacks.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.stacks.api.preparation.project_mounts import resolve_relative_mounts
-from swarm_agent.stacks.api.preparation.stack_backups import check_backup, check_standbys
+from swarm_agent.stacks.api.preparation.stack_backups import check_backup
 from swarm_agent.stacks.api.preparation.stack_paths import apply_host_paths
 from swarm_agent.stacks.api.preparation.swarm_state import add_swarm_state
 from swarm_agent.stacks.compose import lost_values, validation
@@ -71,7 +71,7 @@ class StackPreparation:
             return mounted
         project = await self._apply_backup_and_host_paths(self._assign_platforms(mounted))
         project, lookups = await self._pin_images(sources, project)
-        if features.is_upgraded(sources.feature_level):
+        if self._is_managing and features.is_upgraded(self._backend.store.feature_level):
             inputs = await asyncio.to_thread(lost_values.record_inputs, read, sources.inputs.get(read.name))
             project = replace(project, spec=replace(project.spec, inputs=inputs))
         return self._review(project, lookups)
@@ -164,14 +164,11 @@ class StackPreparation:
             raise HttpError(
                 503, "this node is not a manager, and only managers accept images: connect to one"
             )
-        if self._backend.store.feature_level < features.LEVEL_8:
-            raise HttpError(501, "services with build: need feature level 8: upgrade all managers")
         return assign_platforms(project, list(self._backend.store.nodes.all()))
 
     async def _apply_backup_and_host_paths(self, project: Project) -> Project:
         if not self._is_managing:
             return project
-        check_standbys(self._backend.store, project)
         project = check_backup(self._backend.store, project, is_admin=self._options.is_admin)
         return await apply_host_paths(self._backend, project, is_admin=self._options.is_admin)
 
@@ -195,7 +192,7 @@ class StackPreparation:
             cautions += databases.list_replaced_volumes(
                 store, replace(spec, services=project.list_deployed())
             )
-            spec = self._record_sources(project)
+            spec = replace(spec, origins=validation.list_origins(project))
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
         scattered = {s.name for s in labelled if self._is_managing and is_scattered(self._backend.store, s)}
         advice = list_volume_notes(project.name, labelled, project.fields, scattered)
@@ -203,13 +200,6 @@ class StackPreparation:
         logins = image_digests.collect_logins(spec, self._given.registries)
         concerned = _list_concerned(project, notes), [note.mounts for note in notes]
         return PreparedStack(project, spec, logins, warnings, list(map(str, notes)), cautions, *concerned)
-
-    def _record_sources(self, project: Project) -> StackSpec:
-        """Return the spec with where its parts came from, as far as the leader understands that."""
-        spec, level = project.spec, self._backend.store.feature_level
-        if level >= features.LEVEL_10:
-            spec = replace(spec, origins=validation.list_origins(project))
-        return spec
 
 
 def _list_concerned(project: Project, notes: list[Remark]) -> list[list[str]]:

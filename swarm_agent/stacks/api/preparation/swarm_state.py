@@ -20,7 +20,6 @@ def add_swarm_state(backend: Reader, sources: Sources) -> Sources:
     return replace(
         sources,
         swarm_defaults=RECOMMENDED if is_recommended else DOCKER,
-        feature_level=backend.store.feature_level,
         attachable={one.spec.name or "": bool(one.spec.attachable) for one in backend.store.networks.all()},
         volumes=_list_volumes(backend),
         sees_all_volumes=not isinstance(backend, ScopedBackend),

@@ -10,7 +10,6 @@ from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.spec.service_control import ControlAction, ControlServices
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -50,7 +49,7 @@ class ControlledView(ApiAnswer, frozen=True, kw_only=True):
     change: str
 
 
-async def parse(backend: Reader, request: Request) -> ControlServices:
+async def parse(backend: Reader, request: Request) -> ControlServices:  # noqa: ARG001
     try:
         given = msgspec.json.decode(await request.body(), type=ControlRequest)
     except UNDECODABLE as err:
@@ -63,12 +62,6 @@ async def parse(backend: Reader, request: Request) -> ControlServices:
     names = tuple(given.replicas) or given.services
     if not (names or given.stack):
         raise HttpError(400, "name a stack or services")
-    if backend.store.feature_level < features.LEVEL_12:
-        instead = "update --force" if given.action == "restart" else "scale"
-        raise HttpError(
-            501,
-            f"{given.action} needs feature level 12: upgrade all managers, or use docker service {instead}",
-        )
     counts = tuple(given.replicas.values())
     return ControlServices(given.action, given.stack, names, counts, given.dry_run, given.force)
 

@@ -21,8 +21,8 @@ from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features, kept_volumes, volumes
+from swarm_agent.core.http.server import Request, Response, json_response
+from swarm_agent.core.objects import kept_volumes, volumes
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.gotemplate import TemplateError, expand
 from swarm_agent.core.objects.spec import templates
@@ -59,8 +59,6 @@ class StackVolumesView(ApiAnswer, frozen=True, kw_only=True):
 
 async def list_(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     store = backend.store
-    if store.feature_level < features.LEVEL_12:
-        raise HttpError(501, "deleting a stack's volumes needs feature level 12: upgrade all managers")
     members = [one for one in list_members(store, Service, wanted) if isinstance(one, Service)]
     services = [one for one in members if one.one_off is None]
     existing = other_copies.list_existing(store)

@@ -22,7 +22,7 @@ from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.map.homes import wants_one_node
 from swarm_agent.data.operations import admission
 from swarm_agent.stacks.api.filled_services import find_stored
-from swarm_agent.stacks.api.service_images.older_agents import check_new_services
+from swarm_agent.stacks.api.service_images.unkept_volumes import check_new_services
 from swarm_agent.stacks.planning import expected_volumes
 from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 
@@ -61,12 +61,12 @@ async def read_for_stack(backend: Reader, command: ApplyStack) -> ImagePaths:
     paths = await read_image_paths(backend, specs, command.registry_auth, command.name)
     for spec in specs:
         _check_has_data(store, spec, paths)
-    exposed = [one for one in deployed if is_recommended(one) and not _avoids_older_agents(store, one, paths)]
+    exposed = [one for one in deployed if is_recommended(one) and not _needs_upgraded_node(store, one, paths)]
     await check_new_services(backend, exposed, command.registry_auth, command.name)
     return paths
 
 
-def _avoids_older_agents(view: View, spec: ServiceSpec, paths: ImagePaths) -> bool:
+def _needs_upgraded_node(view: View, spec: ServiceSpec, paths: ImagePaths) -> bool:
     return not defaults.is_global(spec) and bool(expected_volumes.expect(view, spec, paths).kept_paths)
 
 

@@ -53,5 +53,5 @@ def _has_files(found: LocalPath) -> bool:
     if found.kind == "files":
         return any(entry.data for entry in found.entries)
     if found.kind == "data":
-        return bool(found.omitted) or found.unsent != ()
+        return bool(found.omitted or found.unsent)
     return found.kind not in ("missing", "empty", "folders")

@@ -516,7 +516,7 @@ class MountResolver:
         if found.kind == "database" and path.is_seeded:
             listed = join_names(databases)
             text = f"{files}, because it has a database or an unreadable folder: move {listed} away"
-        elif found.kind == "data" and not databases and found.unsent != ():
+        elif found.kind == "data" and not databases and unsent:
             text = (
                 f"{files}, because its data is in volume {path.volume}. To copy the local files into the "
                 f"volume from now on, {sent_files.format_option('send-files', str(path))}. The volume keeps "

@@ -66,7 +66,7 @@ class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
     entries: tuple[ArchiveEntry, ...] = ()
     omitted: dict[str, str] = {}
     error: str = ""
-    unsent: tuple[str, ...] | None = None  # None from clients before 0.10.0
+    unsent: tuple[str, ...] | None = None  # required for data and databases
     is_deployed: bool = False
 
 

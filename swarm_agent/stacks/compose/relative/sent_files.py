@@ -86,10 +86,9 @@ def format_refusal(path: MountedPath, found: LocalPath, holders: str) -> str:
 
 
 def format_option(name: str, value: str) -> str:
-    """Name the version too, because an older client shows this text but lacks the option."""
     item = value if re.fullmatch(r"[\w./-]+", value) else json.dumps(value, ensure_ascii=False)
     in_ansible = f"{name.replace('-', '_')}: [{item}] in Ansible"
-    return f"use --{name} {shlex.quote(value)} ({in_ansible}; clients since 0.10.0)"
+    return f"use --{name} {shlex.quote(value)} ({in_ansible})"
 
 
 def _holds_contents(parts: Mapping[int, bytes]) -> bool:

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import PROJECT_FILES
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import (
@@ -42,10 +41,9 @@ def choose_label(use: PathUse) -> str:
 def _may_write(path: MountedPath, use: PathUse) -> bool:
     if label := choose_label(use):
         return label == WRITABLE
-    sources = use.fields.reading.sources
-    inputs = sources.inputs.get(path.stack)
+    inputs = use.fields.reading.sources.inputs.get(path.stack)
     was_stated = inputs is not None and path.relative in inputs.read_only_paths
-    return sources.feature_level >= features.LEVEL_11 and (was_stated or not _has_read_only_copy(use))
+    return was_stated or not _has_read_only_copy(use)
 
 
 def _has_read_only_copy(use: PathUse) -> bool:

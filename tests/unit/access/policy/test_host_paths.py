@@ -9,7 +9,7 @@ from swarm_agent.core.objects.labels.host_paths import CREATE, DEVICES, REQUIRE,
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState, PathSurvey
 from swarm_agent.data.placement.host_paths import find_current
 from tests.unit.access.policy.test_writes import DEPLOY, Swarm, build_service, build_stack
-from tests.unit.core.api.backend_double import play, replace
+from tests.unit.core.api.backend_double import play
 
 
 async def read(swarm, **service):
@@ -59,17 +59,13 @@ def test_devices_are_read_in_both_syntaxes(tmp_path):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize("cause", ["policy", "feature level 10"])
-def test_no_labels_are_added(tmp_path, cause):
+def test_no_labels_are_added(tmp_path):
     async def story(home):
         swarm = Swarm(home)
-        if cause == "policy":
-            await swarm.restrict()
-        else:
-            home.backend.put(replace(swarm.store.cluster, feature_level=9))
+        await swarm.restrict()
         labels, warnings = await read(swarm, devices=["/dev/a"], volumes=["/srv/a:/a"])
         assert not list_paths(labels)
-        assert cause in warnings
+        assert "policy" in warnings
 
     play(tmp_path, story)
 

@@ -8,13 +8,11 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.access.policy import quota
 from swarm_agent.access.policy.certificate_orders import PERIOD, charge_order
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.policy_records import CertificateOrder, PolicySpec, StackPolicy
 from swarm_agent.core.store.policies import get_policy
 from tests.ansible.in_process import Modules
 from tests.unit.access.policy.test_writes import DEPLOY, POLICIES, build_service, build_stack, run
-from tests.unit.core.api.backend_double import replace
 
 
 def build_web(replicas=2, pids=100, hosts="a.example.com,b.example.com", **more):
@@ -71,16 +69,6 @@ def test_autoscaling_stays_within_the_quota(tmp_path, limits, spare):
         assert (
             quota.count_spare_tasks(swarm.store, get_policy(swarm.store, "shop"), swarm.get().spec) == spare
         )
-
-    run(tmp_path, story)
-
-
-def test_new_quota_needs_its_feature_level(tmp_path):
-    async def story(swarm):
-        swarm.home.backend.put(replace(swarm.store.cluster, feature_level=features.LEVEL_9))
-        body = {"Policies": {"shop": {"max_routes": 1}}}
-        assert "max_routes needs feature level 10" in await swarm.refuse("admin", POLICIES, body, 501)
-        await swarm.restrict(max_tasks=1)
 
     run(tmp_path, story)
 

@@ -150,9 +150,8 @@ def test_backup_of_an_own_volume_does_not_include_that_of_another_stack(run):
     run(story)
 
 
-def test_advised_permission_is_accepted_at_level_11(run):
+def test_advised_permission_is_accepted(run):
     async def story(stacks):
-        stacks.home.backend.put(replace(stacks.store.cluster, feature_level=11))
         assert await stacks.apply("blog") == ""
         assert "list shared-volumes under allow" in await stacks.apply("shop", LIVE)
         assert await stacks.allow("shared-volumes") == ""

@@ -11,14 +11,12 @@ from swarm_agent.core.agent.attached import attachment_watcher
 from swarm_agent.core.agent.attached.attachment_client import AttachmentClient, LeaderRefused
 from swarm_agent.core.agent.attached.attachment_watcher import create_watcher
 from swarm_agent.core.api.leader.execute import serve
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import AttachContainer, WantedNetwork
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.rpc.messages import Order
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.inline_writes import write_inline
-from tests.lib.levels import NEWEST
 from tests.lib.whole_view import WholeView
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 
@@ -28,7 +26,7 @@ RUN = {"Image": "a", "HostConfig": {"NetworkMode": "open"}, "Labels": {"x": "y"}
 class Attaching:
     """A leader that allocates at once, and an engine with at most one container, c1."""
 
-    def __init__(self, home, level, state_dir):
+    def __init__(self, home, state_dir):
         self.state_dir = state_dir
         self.home, self.backend = home, home.backend
         self.network = FakeNodeNetwork()
@@ -39,7 +37,6 @@ class Attaching:
         self.status = "201 Created"
         self.leader = True
         self.backend.put(replace(self.backend.store.nodes.get(NODE_ID), data_addr="10.0.0.1"))
-        self.backend.put(replace(self.backend.store.cluster, feature_level=level))
         self.backend.settle()
         self.backend.network_view = self.view
         self.client = AttachmentClient(NODE_ID, self.ask, self.view)
@@ -147,9 +144,9 @@ class Attaching:
         return list(self.backend.store.attachments.all())
 
 
-def story(folder, scenario, level=NEWEST):
+def story(folder, scenario):
     async def play_it(home):
-        attaching = Attaching(home, level, folder / "state")
+        attaching = Attaching(home, folder / "state")
         await attaching.network.start()
         await attaching.make("open", "10.7.0.0/24")
         await scenario(attaching)
@@ -193,16 +190,6 @@ def test_names_exist_only_while_it_runs(tmp_path):
         assert a.view().endpoints == (created,)
 
     story(tmp_path, scenario)
-
-
-def test_state_is_not_stored_below_feature_level_4(tmp_path):
-    async def scenario(a):
-        await a.create()
-        await a.call("start")
-        await a.call("stop")
-        assert [row.state for row in a.rows] == ["running"]
-
-    story(tmp_path, scenario, features.FIRST)
 
 
 def test_container_starts_without_a_leader(tmp_path):

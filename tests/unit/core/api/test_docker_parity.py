@@ -8,7 +8,6 @@ from swarm_agent.core.api.docker.container_filters import ContainerFilters
 from swarm_agent.core.api.docker.task_containers import restore_task_settings
 from swarm_agent.core.api.template_view import render_template
 from swarm_agent.core.control.revisions import revision_of
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import implied
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
@@ -31,21 +30,17 @@ def identify(template):
     return revision_of("s", ServiceSpec(task_template=template), ()).id
 
 
-def read_back(level):
-    return normalise(json.loads(json.dumps(render_template(STORED, level))), TaskTemplate)
+def read_back():
+    return normalise(json.loads(json.dumps(render_template(STORED))), TaskTemplate)
 
 
 def test_template_sent_back_keeps_its_revision():
-    shown = read_back(features.LEVEL_4)
+    shown = read_back()
     assert shown.restart_policy.condition == "any"
     assert shown.container_spec.secrets[0].file.mode == 0o444
     assert shown.container_spec.configs[0].file.mode == 0
     assert identify(implied.keep_stored(shown, STORED)) == identify(STORED)
     assert identify(implied.keep_stored(STORED, shown)) == identify(shown)
-
-
-def test_template_sent_back_to_an_older_leader_keeps_its_revision():
-    assert identify(read_back(features.FIRST)) == identify(STORED)
 
 
 def test_changes_to_and_from_an_implied_value_apply():

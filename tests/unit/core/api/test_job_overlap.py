@@ -5,12 +5,11 @@ import asyncio
 import pytest
 
 from swarm_agent.core.control.tasks import at_work
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import PREFIX
 from tests.ansible.in_process import Modules
 from tests.unit.cli.test_job_progress import JOB, end_task, keep_jobs_running
-from tests.unit.core.api.backend_double import play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import create, swarmctl
 from tests.unit.diagnostics.dashboard.test_dashboard_actions import DO, PAGES, planned, send
 
@@ -60,17 +59,9 @@ def test_run_that_has_ended_is_no_obstacle(tmp_path, state):
     play(tmp_path, scenario)
 
 
-@pytest.mark.parametrize(
-    ("labels", "level"),
-    [
-        ({}, features.LEVEL_10),
-        ({**FORBID, f"{PREFIX}schedule.overlap": "replace"}, features.LEVEL_10),
-        (FORBID, features.LEVEL_9),
-    ],
-)
-def test_replaced_run_is_named_in_a_warning(tmp_path, labels, level):
+@pytest.mark.parametrize("labels", [{}, {**FORBID, f"{PREFIX}schedule.overlap": "replace"}])
+def test_replaced_run_is_named_in_a_warning(tmp_path, labels):
     async def scenario(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
         first = await start_job(home, labels)
         _, started = await home.ask("POST", RUN)
         (warning,) = started["Warnings"]

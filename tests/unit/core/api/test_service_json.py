@@ -6,7 +6,6 @@ import msgspec
 
 from swarm_agent.core.api import service_json, views
 from swarm_agent.core.control.admission import held_everywhere
-from swarm_agent.core.objects import features
 from tests.unit.access.identity_bed import FOREIGN, HIDDEN, Clients, plant_markers
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_ports import SSH, port, service, with_hosts
@@ -15,7 +14,7 @@ from tests.unit.core.api.test_ports import SSH, port, service, with_hosts
 def render_all(store, *, with_status):
     rows = []
     for one in store.services.all():
-        rows.append(views.service(one, nowhere=held_everywhere(store, one), level=store.feature_level))
+        rows.append(views.service(one, nowhere=held_everywhere(store, one)))
         rows[-1] |= {"ServiceStatus": views.service_status(one, store)} if with_status else {}
     return msgspec.json.encode(rows).decode() + "\n"
 
@@ -33,14 +32,11 @@ def test_list_follows_every_input(tmp_path):
             seen.add(text)
 
         spec = service(port(22))
-        spec["TaskTemplate"]["RestartPolicy"] = {"Delay": 1}  # level 4 adds its implied values
         assert (await home.ask("POST", "/services/create", spec))[0] == 201
         backend.settle()
         await check_changed()
         (row,) = store.services.all()
         with_hosts(home, SSH)
-        await check_changed()
-        backend.put(replace(store.cluster, feature_level=features.LEVEL_4 - 1))
         await check_changed()
         assert store.services.get(row.id) is row
         backend.put(replace(row, spec=replace(row.spec, labels={"a": "b"})))

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import NodeDescription, UpdateStatus
 from tests.lib.wireguard import with_wireguard
@@ -225,15 +224,6 @@ def test_retry_restarts_only_failed_tasks(
         assert len(running) == 3
         assert all(task in running for task in healthy)
         assert (await home.refusal("POST", "/swarm-agent/services/none/retry"))[0] == 404
-
-    play(tmp_path, story)
-
-
-def test_retry_needs_level_6(tmp_path: Path) -> None:
-    async def story(home: House) -> None:
-        home.backend.put(replace(home.backend.store.cluster, feature_level=features.LEVEL_5))
-        status, message = await home.refusal("POST", "/swarm-agent/services/web/retry")
-        assert (status, "upgrade all managers" in message) == (501, True)
 
     play(tmp_path, story)
 

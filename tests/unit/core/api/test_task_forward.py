@@ -318,11 +318,6 @@ def test_refusals_name_their_cause(tmp_path):
         assert (await home.ask("POST", f"{FORWARD}?port=80"))[0] == 204
         for port in ("", "0", "65536", "-1", "%D9%A3", "host:80"):
             assert (await home.refusal("POST", f"{FORWARD}?port={port}"))[0] == 400
-        home.backend.put(replace(home.backend.store.nodes.get(NODE_ID), feature_level=13))
-        status, why = await home.refusal("POST", f"{FORWARD}?port=80")
-        assert (status, "is too old to forward ports" in why) == (501, True)
-        home.backend.put(replace(home.backend.store.cluster, feature_level=13))
-        assert "needs feature level 14" in (await home.refusal("POST", f"{FORWARD}?port=80"))[1]
 
     play(tmp_path, story)
 

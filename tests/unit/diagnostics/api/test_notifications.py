@@ -77,18 +77,6 @@ def test_bad_request_is_rejected_without_quoting_a_url(tmp_path, path, body, wor
     play(tmp_path, story)
 
 
-def test_nothing_is_stored_below_level_7(tmp_path, capsys):
-    async def story(home):
-        home.backend.put(replace(home.backend.store.cluster, feature_level=6))
-        status, message = await home.refusal("POST", PATH, {"Receivers": {"ops": URL}})
-        assert (status, "feature level 7" in message) == (501, True)
-        modules = Modules(home, capsys)
-        assert (await modules.run("swarm_settings", notification_urls={}))["changed"] is False
-        assert (await modules.run("swarm_maintenance", step="silence", reason="x"))["silences"] == []
-
-    play(tmp_path, story)
-
-
 def test_module_is_idempotent_and_supports_check_mode(tmp_path, capsys):
     async def story(home):
         modules = Modules(home, capsys)

@@ -24,7 +24,7 @@ from tests.unit.data.backups.api import test_volume_backups as volumes
 from tests.unit.diagnostics.dashboard.test_dashboard import HOSTILE
 from tests.unit.diagnostics.dashboard.test_dashboard_actions import done, planned, send
 from tests.unit.diagnostics.dashboard.test_dashboard_content import crash
-from tests.unit.stacks.api.test_stack_history import BUILDS, STACK, deploy_builds, restrict, set_level
+from tests.unit.stacks.api.test_stack_history import BUILDS, STACK, deploy_builds, restrict
 from tests.unit.stacks.api.test_stack_rollback import deploy, list_images, update
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
 
@@ -183,19 +183,6 @@ def test_deployer_rolls_back_only_its_stack_and_viewers_none(shop):  # noqa: F81
         assert s.home.backend.store.stacks.get("bank").version == index
         assert await try_rollback("deployer", "shop") == (200, 303)
         assert "identity deployer on host1" in find_row(await read(s, PAGE), 3)
-
-    shop(story)
-
-
-def test_rollback_is_not_offered_below_level_10(shop):  # noqa: F811
-    async def story(s):
-        set_level(s.home.backend, 9)
-        await deploy_builds(s)
-        text = await read(s, PAGE)
-        assert ("stack-rollback" in text, "need feature level 10" in text) == (False, True)
-        assert "not recorded" in find_row(text, 1)
-        assert "use swarmctl stack rollback" in await read(s, PREVIEW, 501)
-        assert (await asyncio.to_thread(send, s.home, "POST", DO, **ROLLBACK, fingerprint="a"))[0] == 501
 
     shop(story)
 

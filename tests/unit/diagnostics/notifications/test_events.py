@@ -15,8 +15,8 @@ from tests.unit.diagnostics.notifications.test_rules import DOWN, Timeline
 KILLED = finding("LEASE_EXPIRED", "w1", "container db.1.a", "db.1.a was killed")
 
 
-def start(level=NEWEST):
-    swarm = ManagedSwarm(level=level)
+def start():
+    swarm = ManagedSwarm(level=NEWEST)
     swarm.write(Notifications(id=NOTIFICATIONS_ID, receivers={"ops": "sim://"}))
     swarm.start(MOVES)
     return swarm
@@ -74,10 +74,6 @@ def test_return_needs_running_tasks(state):
         swarm.deploy(labels=MOVES, replicas=0)
     record_failover(swarm)
     assert [one.word for one in list_events(swarm)] == ["Failover"]
-
-
-def test_journal_gets_no_event_below_level_13():
-    assert not list_events(start(12), KILLED)
 
 
 def test_each_event_is_sent_once_and_those_of_one_kind_together():

@@ -5,7 +5,6 @@ import base64
 import pytest
 
 from swarm_agent.cli.https.routes import _format_rows
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.htpasswd import parse_users
 from swarm_agent.core.objects.labels.options import options
@@ -13,9 +12,8 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.core.store import uniqueness
 from swarm_agent.https.control.proxy_part import select_listener
-from swarm_agent.https.control.route_findings import find_unavailable
 from swarm_agent.https.proxy.password_hashes import verify_password
-from tests.unit.core.api.backend_double import NODE_ID, play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.https.api.test_http_routes import label_node, labels, routed, update
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401 - a fixture
 
@@ -58,13 +56,6 @@ def test_invalid_route_is_rejected(given, error):
     with pytest.raises(InvalidSpec, match=error) as caught:
         options(labels(**given))
     assert "hunter2" not in str(caught.value)
-
-
-@pytest.mark.parametrize(
-    "given", [{}, API, {"hosts": "*.a.test"}, {"hosts": "ü.test"}, {"allow": "::1"}, {"log": "all"}]
-)
-def test_only_new_labels_need_level_10(given):
-    assert features.above(9, ServiceSpec(labels=labels(**given)))[0] == (10 if given else 0)
 
 
 @pytest.mark.parametrize(
@@ -136,18 +127,13 @@ def test_every_route_is_claimed_counted_and_listed(tmp_path, monkeypatch):
     play(tmp_path, story)
 
 
-def test_older_proxy_host_and_untrusted_wildcard_are_reported(tmp_path):
+def test_untrusted_wildcard_is_reported(tmp_path):
     async def story(home):
         await label_node(home, "true")
-        store = home.backend.store
-        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=9))
         warnings = " ".join(
             (await home.ask("POST", "/services/create", routed("web", "*.a.org")))[1]["Warnings"]
         )
-        assert "the routes of web fail on host1" in warnings
         assert "*.a.org gets a certificate from the private CA" in warnings
-        (found,) = find_unavailable(store, next(store.services.all()), (), 0)
-        assert "need a newer agent on host1" in found.what
 
     play(tmp_path, story)
 
@@ -176,25 +162,18 @@ def test_open_route_to_a_restricted_path_is_reported(tmp_path, given, url):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize("given", [{"sticky": "true"}, {**API, "api.sticky": "false"}])
-def test_sticky_label_needs_level_14(given):
-    assert features.above(13, ServiceSpec(labels=labels(**given)))[0] == 14
-
-
 @pytest.mark.parametrize(
-    ("given", "level", "warning"),
+    ("given", "warning"),
     [
-        ({}, 14, "set swarm-agent.http.sticky to"),
-        ({"sticky": "true", **API}, 14, "set swarm-agent.http.api.sticky to"),
-        ({"sticky": "true"}, 13, "are not sticky on host1"),
-        ({"sticky": "true"}, 14, ""),
-        ({"sticky": "false"}, 13, ""),
+        ({}, "set swarm-agent.http.sticky to"),
+        ({"sticky": "true", **API}, "set swarm-agent.http.api.sticky to"),
+        ({"sticky": "true"}, ""),
+        ({"sticky": "false"}, ""),
     ],
 )
-def test_route_that_will_not_be_sticky_is_reported(tmp_path, given, level, warning):
+def test_route_that_will_not_be_sticky_is_reported(tmp_path, given, warning):
     async def story(home):
         await label_node(home, "true")
-        home.backend.put(replace(home.backend.store.nodes.get(NODE_ID), feature_level=level))
         spec = routed("web", **given)
         spec["Labels"]["swarm-agent.balance"] = "source"
         _, created = await home.ask("POST", "/services/create", spec)

@@ -98,18 +98,6 @@ def test_new_name_behind_a_redirect_gets_an_interim_certificate():
     play(story)
 
 
-def test_no_interim_certificate_below_feature_level_10():
-    async def story(swarm, acme):
-        swarm.backend.put(replace(swarm.store.cluster, feature_level=9))
-        acme.checks = {"shop.example.com": jobs.NameCheck("failed", "no TLS", True)}
-        swarm.deploy("web", "shop.example.com")
-        await asyncio.sleep(5)
-        record = swarm.store.certificates.get("shop.example.com")
-        assert (record.current, record.check_error) == (None, "no TLS")
-
-    play(story)
-
-
 def test_unavailable_directory_gets_one_request_a_minute_for_all_names():
     async def story(swarm, acme):
         acme.failures[jobs.PlaceOrder] = jobs.JobResult(error="refused", unavailable=True)

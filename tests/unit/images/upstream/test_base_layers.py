@@ -22,7 +22,7 @@ from swarm_agent.images.builds.upload import Uploader
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.upstream import base_layers, registry_client
 from tests.lib import upstream_registry
-from tests.lib.saved_images import MemoryStore, RecordedProgress, digest, make_config
+from tests.lib.saved_images import RecordedProgress, digest, make_config
 from tests.lib.sim_images import MadeImage, make_layer
 from tests.unit.access.identity_bed import Clients
 from tests.unit.core.api.backend_double import play
@@ -231,13 +231,6 @@ def test_invalid_request_and_full_disk_ask_no_registry(run, registry, monkeypatc
         assert not (registry.folder / "log").exists()
 
     run(story)
-
-
-def test_older_manager_gets_the_plain_upload(registry):
-    store = MemoryStore()
-    store.is_remote, store.piece_bytes = True, 1 << 20
-    assert "fetch" not in upload(store, [f"{registry.name}:1"])
-    assert store.blobs[digest(UPPER)] == UPPER
 
 
 def test_upload_resumes_if_the_agent_restarts_during_a_fetch(run, registry, monkeypatch):

@@ -3,7 +3,6 @@
 import pytest
 
 from swarm_agent.core.agent.tasks.container import create_body
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.finishing import can_finish
 from tests.ansible.in_process import Modules
 from tests.unit.core.agent.test_container import PLAIN, TASK
@@ -38,7 +37,6 @@ def test_host_access_follows_the_file(shop):
     async def story(s):
         assert "warning" not in await deploy(s, "privileged: true, pid: host")
         assert get_access(s) == (True, "host")
-        assert features.needed_by(get_revision(s)) == features.LEVEL_11
         await deploy(s, "privileged: false, pid: host")
         assert get_access(s) == (None, "host")
         assert "have to run in one service" in await deploy(s, "privileged: true, pid: 'service:b'")

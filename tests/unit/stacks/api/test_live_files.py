@@ -172,20 +172,16 @@ def test_long_list_is_cut_and_available_in_full(run):
     run(story)
 
 
-@pytest.mark.parametrize(("cause", "text"), [("old", "needs an upgrade"), ("silent", "does not respond")])
-def test_node_that_cannot_check_is_reported(run, cause, text):
+def test_node_that_cannot_check_is_reported(run):
     async def story(shop):
         async def stay_silent(query):
             return {}
 
         await go_live(shop)
-        if cause == "old":
-            set_nodes(shop, feature_level=features.LEVEL_11)
-        else:
-            shop.home.backend.survey_data = stay_silent
+        shop.home.backend.survey_data = stay_silent
         output = await shop.ctl("plan", "shop", "--strict")
         assert f"cannot check what the service has written to volume {VOLUME}" in output
-        assert text in output
+        assert "does not respond" in output
         assert ": /data/00.jpg, /data/db.json\n" in output
         assert "exit" not in output
 

@@ -93,7 +93,7 @@ def test_any_field_is_protected_until_the_loss_is_allowed(run, fields, top, vari
     run(story)
 
 
-@pytest.mark.parametrize("level", [features.LEVEL_14, features.CURRENT])
+@pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
 @pytest.mark.parametrize("environment", [["PW"], {"PW": "${PW}"}])
 def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatch, level, environment):
     async def story(shop):
@@ -102,7 +102,7 @@ def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatc
         write(shop, {"environment": environment})
         monkeypatch.setenv("PW", "hush")
         await deploy(shop)
-        assert (backend.store.stacks.get("shop").spec.inputs is None) == (level == features.LEVEL_14)
+        assert (backend.store.stacks.get("shop").spec.inputs is None) == (level == features.PREVIOUS)
         monkeypatch.delenv("PW")
         assert "variable PW is not set" in (output := await deploy(shop))
         assert output.endswith("exit 2")

@@ -14,7 +14,6 @@ import pytest
 from swarm_agent.core.agent.tasks.content_store import ContentStore
 from swarm_agent.core.agent.tasks.tmpfs_files import TmpfsFiles
 from swarm_agent.core.dispatcher.assignments import pieces
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.host_paths import REQUIRE, add_paths
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.stored.path_records import PathSurvey
@@ -210,17 +209,6 @@ def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
         assert shop.sources == ["shop_dir.data"]
         assert "instead of volume shop_dir.data" in await shop.mount("./data:/data:ro")
         assert list(await shop.provide()) == ["/data"]
-
-    run(story)
-
-
-def test_only_plain_files_run_on_older_nodes(run):
-    async def story(shop):
-        for source, level in (("./key.txt:/a:ro", 1), (".:/a:ro", 10), ("./data:/a", 10)):
-            await shop.mount(source)
-            assert (
-                features.needed_by(shop.home.backend.store.revisions.get(shop.service.revision_id)) == level
-            )
 
     run(story)
 

@@ -7,7 +7,6 @@ from urllib.parse import quote
 import pytest
 
 from swarm_agent.access.api.scoped_backend import ScopedBackend
-from swarm_agent.core.dispatcher.node_status import with_description
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.stored.identity_records import Identity
@@ -134,30 +133,6 @@ def test_attachable_network_survives_a_switch_back(shop):
         for choice in (RECOMMENDED, DOCKER, ""):
             s.write("compose.yaml", choice + FILE)
             assert "warning" not in await s.ctl("deploy", "shop", "-d", "--strict")
-
-    shop(story)
-
-
-def test_recommended_needs_feature_level_11(shop):
-    async def story(s):
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=features.LEVEL_10))
-        assert "needs feature level 11" in (await set_label(s))[1]["message"]
-        s.write("compose.yaml", RECOMMENDED + FILE)
-        assert "needs feature level 11" in await s.ctl("deploy", "shop", "-d")
-        s.write("compose.yaml", DOCKER + FILE)
-        assert "service shop_db created" in await s.deploy()
-
-    shop(story)
-
-
-@pytest.mark.parametrize("level", [10, 11])
-def test_unlimited_logs_are_stored_from_level_11(shop, level):
-    async def story(s):
-        store = s.home.backend.store
-        s.home.backend.put(replace(store.cluster, feature_level=level))
-        node = next(iter(store.nodes.all()))
-        described = with_description(store, replace(node.description, unlimited_logs=True), node)
-        assert described.description.unlimited_logs == (level == 11)
 
     shop(story)
 

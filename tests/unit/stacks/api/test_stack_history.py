@@ -4,10 +4,8 @@ import asyncio
 import json
 import pwd
 
-import msgspec
 import pytest
 
-from swarm_agent.cli.stacks import history as history_command
 from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.manager.audit import AuditLog
 from swarm_agent.core.objects.commands import RollBackStack
@@ -28,10 +26,6 @@ ROUTE = {"swarm-agent.http.hosts": "shop.example.com,www.example.com", "swarm-ag
 async def deploy_builds(s):
     for image in BUILDS:
         await deploy(s, {"web": {"image": image, "deploy": {"labels": ROUTE}}, "db": {"image": "db:1"}})
-
-
-def set_level(backend, level):
-    backend.put(replace(backend.store.cluster, feature_level=level))
 
 
 def test_history_has_authors_builds_and_addresses(shop, tmp_path):  # noqa: F811
@@ -64,13 +58,6 @@ def test_terminal_shows_columns(shop, monkeypatch):  # noqa: F811
     shop(story)
 
 
-def test_history_of_an_older_agent_is_printed(monkeypatch, capsys):
-    stack = {"Deployments": [{"Number": 1, "At": "2026-01-02T03:04:05Z", "Changes": ["service a created"]}]}
-    monkeypatch.setattr(history_command, "call", lambda *_: stack)
-    history_command.list_deployments("", type("Arguments", (), {"stack": "shop"}))
-    assert capsys.readouterr() == ("   1  2026-01-02T03:04:05  service a created\n", "")
-
-
 def test_images_are_limited_and_outlive_the_specs(shop, monkeypatch):  # noqa: F811
     monkeypatch.setattr(history, "MAX_IMAGES", 2)
     monkeypatch.setattr(history, "RESTORABLE", 2)
@@ -86,21 +73,6 @@ def test_images_are_limited_and_outlive_the_specs(shop, monkeypatch):  # noqa: F
     shop(story)
 
 
-def test_nothing_new_is_stored_or_sent_below_level_10(shop):  # noqa: F811
-    async def story(s):
-        set_level(s.home.backend, 9)
-        await deploy_builds(s)
-        assert "Fingerprint" not in (await s.home.ask("POST", f"{STACK}/rollback", {"DryRun": True}))[1]
-        status, answer = await s.home.ask("POST", f"{STACK}/rollback", {"Fingerprint": "a"})
-        assert (status, "needs feature level 10" in answer["message"]) == (501, True)
-        await roll_back(s)
-        stored = msgspec.to_builtins(s.home.backend.store.stacks.get("shop").deployments)
-        assert [one.keys() & {"author", "images", "omitted_images"} for one in stored] == [set()] * 3
-        assert " by " not in await s.ctl("history", "shop")
-
-    shop(story)
-
-
 def restrict(backend):
     """Give the stack a policy, without which its deployer cannot change it."""
     backend.put(
@@ -108,15 +80,13 @@ def restrict(backend):
     )
 
 
-@pytest.mark.parametrize(("level", "is_recorded"), [(12, False), (13, True)])
-def test_account_is_recorded_and_hidden_like_the_client(shop, monkeypatch, level, is_recorded):  # noqa: F811
+def test_account_is_recorded_and_hidden_like_the_client(shop, monkeypatch):  # noqa: F811
     async def story(s):
-        set_level(s.home.backend, level)
         restrict(s.home.backend)
         await deploy(s, {"web": {"image": "web:1"}})
         clients = Clients(s.home.backend)
         (deployment,) = (await clients.get("admin", STACK))["Deployments"]
-        assert (deployment["Author"] == "alice on host1") == is_recorded
+        assert deployment["Author"] == "alice on host1"
         assert ["process" in deployment[key] for key in ("By", "Author")] == [True, False]
         assert "alice" not in json.dumps(await clients.get("viewer", STACK))
 

@@ -8,7 +8,6 @@ from swarm_agent.core.objects.images import UPLOAD_DOMAIN
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import stack_checks, templates
 from swarm_agent.core.objects.spec.specs import EndpointSpec, PortConfig, ServiceSpec, StackSpec
-from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
 
 
@@ -74,17 +73,6 @@ def test_oversized_request_is_refused_in_terms_of_the_stack(shop):  # noqa: F811
         for target in ("/swarm-agent/compose", "/swarm-agent/stacks/shop/plan"):
             status, error = await s.home.refusal("POST", target, {"Name": "x" * limits.STACK_BODY})
             assert (status, "the stack is too large" in error) == (413, True)
-
-    shop(story)
-
-
-@pytest.mark.parametrize("count", [2, 9])
-def test_large_change_needs_level_10(shop, count):  # noqa: F811
-    async def story(s):
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        error = await refuse(s, repeat(count, 1_000_000))
-        assert "feature level 10" in error
-        assert "upgrade all managers" in error.lower()
 
     shop(story)
 
@@ -162,15 +150,13 @@ def test_template_error_names_an_escape_that_works(shop):  # noqa: F811
     shop(story)
 
 
-@pytest.mark.parametrize(("level", "origin"), [(10, " (compose.yaml:3)"), (9, "")])
-def test_refusal_of_the_leader_names_the_service(shop, level, origin):  # noqa: F811
+def test_refusal_of_the_leader_names_the_service(shop):  # noqa: F811
     async def story(s):
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=level))
         s.write("compose.yaml", with_fields(""))
         await s.deploy()
         assert s.home.backend.store.stacks.get("shop").spec.origins is None
         error = await refuse(s, with_fields("deploy: {mode: global}"))
-        assert f"service shop_web: service mode change is not allowed{origin}\n" in error
+        assert "service shop_web: service mode change is not allowed (compose.yaml:3)\n" in error
 
     shop(story)
 

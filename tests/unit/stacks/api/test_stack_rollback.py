@@ -320,25 +320,5 @@ def test_only_the_latest_deployments_are_restorable(shop, monkeypatch):  # noqa:
         monkeypatch.setattr(history, "MAX_STACK_BYTES", 1)
         await deploy(s, {"web": {"image": "web:9"}})
         assert "(restorable: 8)" in await roll_back(s, "--to", "7")
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        await deploy(s, {"web": {"image": "web:10"}})
-        assert "no good earlier deployment is kept" in await roll_back(s)
-
-    shop(story)
-
-
-def test_deployment_from_an_older_level_is_restorable(shop):  # noqa: F811
-    async def story(s):
-        backend = s.home.backend
-        backend.put(replace(backend.store.cluster, feature_level=7))
-        await deploy(s, {"web": {"image": "web:1"}})
-        assert backend.store.stacks.get("shop").deployments[0].services == {}
-        assert "needs feature level 8" in await roll_back(s)
-        body = {"Spec": {}, "RollbackOnFailure": True}
-        assert (await s.home.refusal("POST", "/swarm-agent/stacks/shop/deploy", body))[0] == 501
-        backend.put(replace(backend.store.cluster, feature_level=8))
-        await deploy(s, {"web": {"image": "web:2"}})
-        await roll_back(s)
-        assert list_running(s, "web") == ["web:1"]
 
     shop(story)

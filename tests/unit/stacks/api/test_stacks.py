@@ -14,21 +14,16 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.core.api.leader.service_rows import with_known_digest
-from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import (
     ContainerSpec,
-    EndpointSpec,
     Placement,
     Platform,
-    PortConfig,
-    SecretSpec,
     ServiceSpec,
     TaskTemplate,
 )
-from swarm_agent.core.objects.stored.records import Secret, UpdateStatus
+from swarm_agent.core.objects.stored.records import UpdateStatus
 from swarm_agent.core.store import Delete, Group
-from swarm_agent.stacks.api import stack_writes
 from tests.unit.core.api.backend_double import House, play, replace
 from tests.unit.core.api.engine_double import Call
 from tests.unit.core.api.test_swarmctl_calls import with_nodes
@@ -209,93 +204,6 @@ def test_a_rival_who_was_faster(shop: Run) -> None:
         assert (await s.home.get("/services/shop_web"))["Spec"]["TaskTemplate"]["ContainerSpec"][
             "Image"
         ] == "web:2"
-
-    shop(story)
-
-
-def test_large_contents_go_first_and_are_taken_back(shop: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
-
-    async def story(s: Shop) -> None:
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        s.home.backend.put(Secret(id="t" * 25, spec=SecretSpec(name="taken")))
-        s.write(
-            "compose.yaml",
-            SHOP.replace(
-                "secrets: {key:",
-                "networks: {default: {ipam: {config: [{subnet: 10.0.0.1/99}]}}}\nsecrets: {key:",
-            ),
-        )
-        assert "exit 2" in "\n".join(await s.deploy())
-        assert [secret["Spec"]["Name"] for secret in await s.home.get("/secrets")] == ["taken"]
-        s.write("compose.yaml", SHOP)
-        assert "secret shop_key created" in await s.deploy()
-        assert "secret shop_key created" in await s.ctl("history", "shop")
-        assert len(await s.home.get("/services")) == 2
-
-    shop(story)
-
-
-def test_what_others_change_while_large_contents_are_written_stays(
-    shop: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
-
-    async def story(s: Shop) -> None:
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        await s.deploy()
-        store = s.home.backend.store
-        s.write(
-            "compose.yaml",
-            SHOP.replace('  db: {image: "db:1", deploy: {replicas: 2}}\n', "").replace(
-                "    depends_on: [db]\n", ""
-            ),
-        )
-        s.write("key.txt", "two")
-
-        def rival() -> None:
-            db = next(store.services.by("name", "shop_db"))
-            s.home.backend.put(replace(db, spec=replace(db.spec, labels={**db.spec.labels, "by": "rival"})))
-
-        s.home.backend.before_write = rival
-        told = await s.deploy()
-        assert told[0] == "secret shop_key updated"
-        assert "service shop_web updated" in told
-        assert (await s.home.get("/services/shop_db"))["Spec"]["Labels"]["by"] == "rival"
-
-    shop(story)
-
-
-def test_a_refused_deployment_gives_large_contents_back_their_old_text(
-    shop: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
-
-    async def story(s: Shop) -> None:
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        await s.deploy()
-        backend = s.home.backend
-        s.write("key.txt", "two")
-        s.write("new.txt", "new")
-        s.write(
-            "compose.yaml",
-            SHOP.replace("[key]", "[key, new]")
-            .replace("key.txt}", "key.txt}, new: {file: new.txt}")
-            .replace("80:80", "81:80"),
-        )
-
-        def rival() -> None:
-            """Takes the port that the stack wants, so that the rest is refused."""
-            web = next(backend.store.services.by("name", "shop_web"))
-            endpoint = EndpointSpec(ports=(PortConfig(target_port=80, published_port=81, protocol="tcp"),))
-            spec = replace(web.spec, name="rival", labels={}, endpoint_spec=endpoint)
-            backend.put(replace(web, id="r" * 25, spec=spec, endpoint=None))
-
-        backend.before_write = rival
-        assert "already in use" in "\n".join(await s.deploy())
-        key = next(backend.store.secrets.by("name", "shop_key"))
-        assert content_of(backend.store, key) == b"one"
-        assert [secret["Spec"]["Name"] for secret in await s.home.get("/secrets")] == ["shop_key"]
 
     shop(story)
 

@@ -6,7 +6,6 @@ import pytest
 
 from swarm_agent.access.policy.admission import list_revision_violations
 from swarm_agent.core.dispatcher.assignments import assignment, pieces
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
@@ -52,7 +51,6 @@ def test_folder_keeps_what_the_service_writes(run):
         shop.put("conf/app.conf", b"one")
         assert f"is copied into volume {VOLUME}" in await shop.mount("./conf:/conf")
         assert shop.service.spec.labels["swarm-agent.volume-affinity"] == "require"
-        assert features.needed_by(get_revision(shop)) == features.LEVEL_11
         mounts, volume = await start(shop)
         assert (mounts, (volume / "app.conf").read_text()) == ((), "one")
         (volume / "state").write_text("kept")
@@ -105,7 +103,6 @@ def test_file_keeps_what_the_service_writes(run):
             assert "looks like a file" not in await shop.mount("./acme.json:/a")
             await start(shop)
             assert (shop.sources, file.read_text()) == ([name], "keys")
-            assert features.needed_by(get_revision(shop)) == features.LEVEL_11
         shop.put("acme.json", b"edited")
         await shop.mount("./acme.json:/a")
         await start(shop)

@@ -52,9 +52,6 @@ class Shop(BackendDouble):
     def now(self):
         return 1_700_000_000 * SECOND + round(self.loop.time() * SECOND)
 
-    def set_level(self, level):
-        self.put(replace(self.store.cluster, feature_level=level))
-
     def set_node(self, id_=NODE_ID, **fields):
         self.put(replace(self.store.nodes.get(id_) or a_node(id_, id_), **fields))
 

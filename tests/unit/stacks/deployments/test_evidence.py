@@ -8,7 +8,6 @@ from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import NodeStatus
 from swarm_agent.core.store import Delete, Group
 from swarm_agent.diagnostics.findings import doctor
-from swarm_agent.stacks.deployments import history
 from tests.unit.stacks.deployments.shop import GLOBAL, JOB, NODE_ID, NOWHERE, SECOND, spec
 
 CONTINUES = {"UpdateConfig": {"FailureAction": "continue"}, "labels": {"update.progress-deadline": "20s"}}
@@ -19,9 +18,7 @@ def worker(image, **more):
     return spec(image, restart="on-failure", **more)
 
 
-@pytest.mark.parametrize("level", [12, 13])
-def test_release_that_was_scaled_to_0_before_it_ran_is_skipped(shop, level):
-    shop.set_level(level)
+def test_release_that_was_scaled_to_0_before_it_ran_is_skipped(shop):
     shop.release(web="web:1")
     shop.deploy(web="slow:999")
     shop.sleep(10)
@@ -66,10 +63,8 @@ def test_evidence_outlives_the_tasks(shop):
     assert (shop.list_history(), shop.list_warnings()) == (["succeeded"], [])
 
 
-@pytest.mark.parametrize("level", [12, 13])
 @pytest.mark.parametrize("image", ["exits:1", "exits:20"])
-def test_automatic_rollback_skips_a_worker_that_exited(shop, level, image):
-    shop.set_level(level)
+def test_automatic_rollback_skips_a_worker_that_exited(shop, image):
     shop.release(web=worker("web:1"))
     assert shop.release(web=worker(image), guarded=True) == "succeeded"
     shop.sleep(30)
@@ -94,19 +89,6 @@ def test_rollback_restarts_a_worker_and_a_second_one_undoes_that(shop):
     assert (shop.roll_back(), shop.list_running()) == ("succeeded", ["web:1"])
     plan = shop.preview()
     assert (plan["To"], plan["Warnings"][0].endswith("a second rollback undoes the first")) == (3, True)
-
-
-def test_level_12_stores_no_new_field_and_its_worker_is_recognized_later(shop, monkeypatch):
-    monkeypatch.setattr(history, "RESTORABLE", 2)
-    shop.set_level(12)
-    for image in ("web:1", "web:2", "exits:1", "exits:2", "web:3"):
-        shop.release(web=worker(image))
-        shop.sleep(61)
-    stored = str(msgspec.to_builtins(shop.store.stacks.get("shop")))
-    assert not [key for key in ("has_run_steadily", "replaces_worker", "summary") if key in stored]
-    shop.set_level(13)
-    shop.deploy(web=worker("exits:1"))
-    assert shop.get_result().replaces_worker
 
 
 @pytest.mark.parametrize(
@@ -206,10 +188,8 @@ def test_service_that_never_ran_takes_no_other_one_back(shop, first):
     assert warning in plan["Warnings"]
 
 
-@pytest.mark.parametrize("level", [12, 13])
 @pytest.mark.parametrize(("image", "later"), [("web:1", "succeeded"), ("crashes:1", "failed")])
-def test_stopped_release_is_unproven_until_it_is_started(shop, level, image, later):
-    shop.set_level(level)
+def test_stopped_release_is_unproven_until_it_is_started(shop, image, later):
     shop.release(web="web:1")
     change = shop.deploy(web="slow:999", guarded=True)
     shop.sleep(2)

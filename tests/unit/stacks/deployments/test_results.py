@@ -11,13 +11,6 @@ from tests.unit.stacks.deployments.shop import JOB, Refused, spec
 URL = "https://shop.internal"
 
 
-@pytest.fixture(params=[10, 11, 13])
-def level(request, shop):
-    """Below level 12, the results are inferred."""
-    shop.set_level(request.param)
-    return request.param
-
-
 @pytest.fixture
 def with_secret(shop):
     secret = shop.call("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
@@ -41,7 +34,7 @@ def list_protected(shop):
     return [one.number for one in targets.list_protected(shop.store.stacks.get("shop"))]
 
 
-def test_failed_deployment_is_skipped_also_where_it_was_inherited(shop, level):
+def test_failed_deployment_is_skipped_also_where_it_was_inherited(shop):
     shop.release(web="web:1", api="web:1")
     shop.release(web="crashes:1", api="web:1")
     shop.release(web="crashes:1", api="web:2")
@@ -56,7 +49,7 @@ def test_failed_deployment_is_skipped_also_where_it_was_inherited(shop, level):
 
 
 @pytest.mark.parametrize("restart", ["any", "none"])
-def test_later_outage_is_no_failure(shop, level, restart):
+def test_later_outage_is_no_failure(shop, restart):
     shop.release(web=spec("web:1", restart=restart))
     shop.sleep(61)
     shop.behaves_as["web:1"] = "crashes:1"
@@ -66,7 +59,7 @@ def test_later_outage_is_no_failure(shop, level, restart):
 
 
 @pytest.mark.parametrize(("replicas", "state"), [(1, "failed"), (2, "")])
-def test_replaced_release_has_failed_if_a_task_crashed_and_none_works(shop, level, replicas, state):
+def test_replaced_release_has_failed_if_a_task_crashed_and_none_works(shop, replicas, state):
     shop.behaves_as["web:1", 1] = "crashes:1"
     shop.deploy(web=spec("web:1", replicas=replicas, policy={"Delay": 10**10}))
     shop.sleep(3)
@@ -77,7 +70,7 @@ def test_replaced_release_has_failed_if_a_task_crashed_and_none_works(shop, leve
 
 
 @pytest.mark.parametrize("query", ["", "&rollback=previous"])
-def test_rollback_of_a_service_fails_its_release_but_an_update_does_not(shop, level, query):
+def test_rollback_of_a_service_fails_its_release_but_an_update_does_not(shop, query):
     shop.release(web="web:1")
     shop.release(web="web:2")
     shop.update("web", spec("web:1"), query)
@@ -85,7 +78,7 @@ def test_rollback_of_a_service_fails_its_release_but_an_update_does_not(shop, le
     assert shop.list_history("Message") == ["", query and "service shop_web: it was rolled back on request"]
 
 
-def test_only_the_deployed_run_of_a_job_counts(shop, level):
+def test_only_the_deployed_run_of_a_job_counts(shop):
     shop.release(job=spec("crashes:1", restart="none", Mode=JOB))
     shop.release(job=spec("exits:6", restart="none", Mode=JOB))
     shop.behaves_as["exits:6"] = "crashes:1"
@@ -95,9 +88,7 @@ def test_only_the_deployed_run_of_a_job_counts(shop, level):
 
 
 @pytest.mark.parametrize(("image", "state"), [("web:2", ""), ("crashes:1", "failed")])
-def test_failure_after_a_rotation_counts_unless_the_release_had_worked(
-    shop, level, with_secret, image, state
-):
+def test_failure_after_a_rotation_counts_unless_the_release_had_worked(shop, with_secret, image, state):
     shop.release(web=with_secret("web:1"))
     shop.release(web=with_secret(image))
     shop.sleep(0 if state else 61)
@@ -174,8 +165,7 @@ def test_failing_requests_are_stored_with_their_route(shop, label, state):
     assert [(one["State"], one["Route"]) for one in shop.list_history("Results")[0]] == [("succeeded", "")]
 
 
-@pytest.mark.parametrize("level", [11, 13], indirect=True)
-def test_rotation_does_not_repair_failing_requests(shop, level, with_secret):
+def test_rotation_does_not_repair_failing_requests(shop, with_secret):
     web = with_secret("web:1", **{"update.route-errors": "fail"})
     shop.deploy(web=web)
     break_route(shop)
@@ -186,7 +176,7 @@ def test_rotation_does_not_repair_failing_requests(shop, level, with_secret):
     shop.sleep(70)
     shop.deploy(web=web, api="web:1")
     assert shop.list_history()[0] == "failed"
-    assert level == 11 or shop.get_result().state == "unproven"
+    assert shop.get_result().state == "unproven"
 
 
 @pytest.mark.parametrize(("replicas", "state"), [(0, "succeeded"), (1, "unproven")])
@@ -225,10 +215,10 @@ def test_rollback_without_a_target_is_refused(shop):
         shop.preview(To=9)
 
 
-def test_last_good_deployment_stays_restorable(shop, level):
+def test_last_good_deployment_stays_restorable(shop):
     shop.release(web="web:1")
     shop.release(web="web:2")
-    assert list_protected(shop) == ([2] if level == 13 else [2, 1])
+    assert list_protected(shop) == [2]
     shop.sleep(61)
     for number in range(7):
         shop.release(web=f"crashes:{1 + number % 2}")

@@ -12,12 +12,6 @@ CONTINUES, RETURNS = {"FailureAction": "continue"}, {"FailureAction": "rollback"
 EXIT = 'with "task: non-zero exit (3)"'
 
 
-@pytest.fixture(autouse=True, params=[11, 13])
-def level(request, shop):
-    shop.set_level(request.param)
-    return request.param
-
-
 def job(image, **more):
     return spec(image, restart="none", Mode=JOB, **more)
 
@@ -211,20 +205,20 @@ def test_delay_names_the_job_instead_of_its_dependent(shop):
     assert pick(shop.read(change), "State Service") == ("pending", "shop_job")
 
 
-def test_pause_on_request_fails_the_deployment_until_it_is_resumed(shop, level):
+def test_pause_on_request_fails_the_deployment_until_it_is_resumed(shop):
     shop.release(web="web:1")
     change = shop.deploy(web="slow:30", api="slow:30")
     shop.sleep(2)
     shop.call("POST", "/swarm-agent/services/shop_web/pause")
     shop.sleep(2)
     assert pick(shop.read(change), "State Cause Service") == ("failed", "requested", "shop_web")
-    assert shop.list_history()[-1] == ("failed" if level == 13 else "")
+    assert shop.list_history()[-1] == "failed"
     shop.update("web", spec("slow:30"))
     shop.sleep(1)
-    assert shop.list_history()[-1] == ("pending" if level == 13 else "")
+    assert shop.list_history()[-1] == "pending"
 
 
-def test_stop_ends_the_wait_but_causes_no_rollback(shop, level):
+def test_stop_ends_the_wait_but_causes_no_rollback(shop):
     shop.release(web="web:1")
     change = shop.deploy(web="slow:30")
     shop.sleep(2)
@@ -235,7 +229,7 @@ def test_stop_ends_the_wait_but_causes_no_rollback(shop, level):
     shop.put(replace(shop.get_service("web"), stopped_at=shop.now()))
     shop.sleep(5)
     assert shop.list_history("State")[-1] == "succeeded"
-    assert level == 11 or shop.list_history() == ["succeeded", "unproven", "unproven"]
+    assert shop.list_history() == ["succeeded", "unproven", "unproven"]
 
 
 @pytest.mark.parametrize("guarded", [False, True])

@@ -1,7 +1,7 @@
 """Refuses a new service whose volumes would end with each task, because an upgrade is unfinished.
 
-Under the recommended defaults, releases up to 0.12.0 named such volumes in the spec. Nodes now keep them, but
-only from feature level 15 on.
+Under the recommended defaults, the previous release named such volumes in the spec. Nodes now keep them, but
+only once the swarm and the node are upgraded. This module goes with the support for the previous release.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import contextlib
 from collections.abc import Mapping, Sequence
 
 from swarm_agent.core.api.backend import Reader, get_unscoped
-from swarm_agent.core.control import kept_paths
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.errors import FailedPrecondition
@@ -44,7 +43,7 @@ async def check_new_services(
 
 def _find_remedy(view: View, spec: ServiceSpec) -> str:
     """Return how to finish the upgrade; "" if every node that may run the service keeps its volumes."""
-    if not kept_paths.is_enabled(view):
+    if view.cluster is None or not features.is_upgraded(view.cluster.feature_level):
         return features.ADVICE
     constraints, hosts = defaults.constraints(spec.task_template), []
     older = (node for node in view.nodes.all() if not features.is_upgraded(node.feature_level))

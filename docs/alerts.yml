@@ -4,7 +4,7 @@
 groups:
   - name: swarm-agent
     rules:
-      # Findings by service, and the remaining ones by code alone. Agents before 0.10.0 export no service.
+      # Findings by service, and the remaining ones by code alone.
       - record: swarm:findings
         expr: >-
           sum without (severity) (swarm_service_findings)

@@ -85,20 +85,6 @@ def test_modules_report_the_standbys_and_check_mode_accepts_missing_hosts(run, c
     run(story)
 
 
-def test_line_is_refused_below_level_12(run):
-    async def story(shop):
-        backend = shop.home.backend
-        backend.put(replace(backend.store.cluster, feature_level=features.LEVEL_11))
-        declare(shop)
-        assert "x-swarm-standbys: it needs feature level 12" in await shop.ctl("plan", "shop")
-        body = {"Spec": {"Standbys": {"Count": 1}}}
-        assert (await shop.home.refusal("POST", "/swarm-agent/stacks/shop/deploy", body))[0] == 501
-        declare(shop, "0")
-        assert "would be created" in await shop.ctl("plan", "shop")
-
-    run(story)
-
-
 @pytest.mark.parametrize(("client", "error"), [(older_agents, Failed), (_older_agents, Invalid)])
 def test_clients_refuse_the_line_that_an_older_agent_has_ignored(client, error):
     def check(answer, data):

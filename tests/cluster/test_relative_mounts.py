@@ -7,7 +7,6 @@ import pytest
 
 from swarm_agent.cli.client import call
 from swarm_agent.cli.stacks.project_files import read_mounts
-from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL
 from tests.cluster.test_contents import container, inside, lab  # noqa: F401
 
@@ -40,7 +39,6 @@ def test_numeric_user_runs_files_and_writes_data(lab, tmp_path):  # noqa: F811
     ]
     service = {"image": SHELL, "command": "sleep 10000", "user": "1000:100", "stop_grace_period": "0s"}
     socket = str(lab[1].socket)
-    until(lambda: call(socket, "GET", "/info")["Swarm"]["FeatureLevel"] >= 10, "feature level 10")
     deploy(socket, tmp_path, {**service, "volumes": mounts})
     task = container(lab, "shop_web")
     script = "/app/run.sh >/app/data/a; /app/bin/run >>/app/data/a; busybox cat /blank /app/data/a"

@@ -107,7 +107,7 @@ class StackDraft:
         self._image_paths = image_paths or {}
         self._backend = backend
         self._name = name
-        self.before = history.capture(backend.store, name)
+        self._before = history.capture(backend.store, name)
         self.view = PendingView(backend.store)
         self.view.group(f"stack/{name}")
         self.changes: list[Json] = []
@@ -131,7 +131,7 @@ class StackDraft:
         removed = self._list_removed(command, wanted)
         kept = [
             one.spec
-            for name, one in self.before.items()
+            for name, one in self._before.items()
             if name.lower() not in wanted and name not in removed
         ]
         stack_checks.check_size(self._name, spec, command.registry_auth, kept)
@@ -198,7 +198,7 @@ class StackDraft:
 
     def _check_data(self, spec: StackSpec, kept: list[ServiceSpec], held: Sequence[ServiceSpec]) -> None:
         """Compare the services with those that stay. A held one has not left the files."""
-        before = {name: one.spec for name, one in self.before.items()}
+        before = {name: one.spec for name, one in self._before.items()}
         selection.check_held(self.view, spec.services, held, before)
         store, paths = self._backend.store, self._image_paths
         stored = map(kept_volumes.complete_spec, list_services(store, self._name))
@@ -221,7 +221,7 @@ class StackDraft:
                     f"this supersedes deployment {last.number}, which is then no longer rolled back if "
                     f"{' or '.join(unwatched)} fails"
                 )
-        present = (one.spec for name, one in self.before.items() if name in self._held)
+        present = (one.spec for name, one in self._before.items() if name in self._held)
         return selection.merge_specs(stack.spec, deployed, present, removed)
 
     def _retry_unchanged(self, wanted: Container[str], asked_at: int) -> None:
@@ -300,23 +300,23 @@ class StackDraft:
                 self._network(network)
         for secret in spec.secrets:
             with name_errors("secret", secret):
-                self.content(Secret, secret)
+                self._content(Secret, secret)
         for config in spec.configs:
             with name_errors("config", config):
-                self.content(Config, config)
+                self._content(Config, config)
 
     def _list_removed(self, command: ApplyStack, wanted: set[str]) -> set[str]:
         """Return the stack's services that the deployment removes. ``wanted``: names in lower case."""
         listed = {name.lower() for name in command.remove}
         if both := sorted(listed & wanted):
             raise InvalidSpec(f"service {both[0]} is in the stack's spec, so it cannot be removed", "Remove")
-        dropped = [name for name in self.before if name.lower() not in wanted]
-        steps = {n for n in dropped if self.before[n].spec.labels.get(STEP_LABEL, "").lower() in wanted}
+        dropped = [name for name in self._before if name.lower() not in wanted]
+        steps = {n for n in dropped if self._before[n].spec.labels.get(STEP_LABEL, "").lower() in wanted}
         return steps | {name for name in dropped if command.prune or name.lower() in listed}
 
     def _replace_others(self, ids: Iterable[str]) -> None:
         for service in filter(None, map(self._backend.store.services.get, ids)):
-            if service.spec.name in self.before:
+            if service.spec.name in self._before:
                 raise InvalidSpec(
                     f"service {service.spec.name} already belongs to the stack, so list it in the field "
                     "Remove"
@@ -345,7 +345,7 @@ class StackDraft:
         except AlreadyInUse as error:
             holder = self.view.services.get(error.holder)
             name = (holder.spec.name or "") if holder else ""
-            if name in self.before and name.lower() not in wanted:
+            if name in self._before and name.lower() not in wanted:
                 advice = "that service is no longer in the stack's files, so remove it with --prune"
                 if name in self._held:
                     advice = "that service is held back, so deploy both together"
@@ -419,7 +419,7 @@ class StackDraft:
                 "first"
             )
 
-    def content(self, kind: type[Secret | Config], spec: SecretSpec | ConfigSpec) -> None:
+    def _content(self, kind: type[Secret | Config], spec: SecretSpec | ConfigSpec) -> None:
         word = kind.__name__.lower()
         data = contents.spec(word, spec)
         bare: Any = msgspec.structs.replace(spec, data=None)
@@ -580,7 +580,7 @@ class StackDraft:
         )
         before: dict[str, DeployedService | None] = {}
         if state == "running":
-            marked = history.mark_held(store, history.prefer_serving(store, stack, self.before))
+            marked = history.mark_held(store, history.prefer_serving(store, stack, self._before))
             before = {c["Name"]: marked.get(c["Name"]) for c in self.changes if c["Kind"] == "service"}
             unproven = earlier[-1].before if earlier else {}  # what that one changed is not yet proven either
             before |= {name: one for name, one in unproven.items() if not self._only or name in before}

@@ -472,7 +472,7 @@ class MountResolver:
             return
         if unknown := self._look_up(path.absolute).unknown:
             text = (
-                f"may have data on {join_names(unknown)}, which did not respond or needs an upgrade. Try "
+                f"may have data on {join_names(unknown)}, which did not respond. Try "
                 "again when the node is ready, exclude the node with a constraint, or use a named volume"
             )
             self._errors.append(path.remark(text))

@@ -122,7 +122,7 @@ def _build_labels(
     opened = {port: _WILDCARDS - {""} for port in openable - private.keys() if any(subnets.get(port, ()))}
     if not private and not opened:
         return {}
-    # If all ports have the same IPv4 addresses, the label that every feature level knows is enough.
+    # If all ports have the same IPv4 addresses, one label is enough.
     shared, *others = {", ".join(sorted(one.address for one in group)) for group in groups.values()}
     is_uniform = not others and not opened and ":" not in shared
     if is_uniform and LABEL not in own and own.get(DEFAULT_LABEL, shared) == shared:

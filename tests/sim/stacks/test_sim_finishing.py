@@ -24,7 +24,7 @@ def play(story, **programs):
         named = {"db_1": Program(stop_s=8), "seed_1": Program(runs_s=0.01), **programs}
         images = {name.replace("_", ":"): program for name, program in named.items()}
         c["m1"].engine.registry = {**c["m1"].engine.registry, **images}
-        await c.until("the level", lambda: "" if c.store.feature_level == features.latest() else "lower")
+        await c.until("the level", lambda: "" if c.store.feature_level == features.CURRENT else "lower")
         await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
         await story(c)
 

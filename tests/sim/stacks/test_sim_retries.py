@@ -14,7 +14,7 @@ CRASHES = Program(runs_s=0.5, exit_code=3)
 def play(story, managers=1):
     async def run(c):
         await c.start(managers, 0)
-        await c.until("the latest level", lambda: "lower" * (c.store.feature_level < features.latest()))
+        await c.until("the latest level", lambda: "lower" * (c.store.feature_level < features.CURRENT))
         assert (await release(c, "web:1"))["State"] == "succeeded"
         set_program(c, CRASHES)
         assert (await release(c, "app:2"))["State"] == "failed"

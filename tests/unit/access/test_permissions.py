@@ -14,6 +14,7 @@ from swarm_agent.core.api.native import task_forward
 from swarm_agent.core.http.multiplexing import HEAD, PROTOCOL, StreamFrame
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import ContainerStatus
+from swarm_agent.core.store.policies import GUARD_PLUGIN
 from tests.unit.access.identity_bed import Clients
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 from tests.unit.core.api.test_task_exec import CONTAINER, EXEC_ID, allow
@@ -42,6 +43,7 @@ async def deploy(home):
     }
     node = store.nodes.get(NODE_ID)
     about = replace(node.description, volumes=("blog_data", "shop_data"), volume_tools=("restic",))
+    about = replace(about, plugins=(*about.plugins, GUARD_PLUGIN))
     backend.put(
         replace(store.cluster, spec=replace(store.cluster.spec, labels=target)),
         replace(node, description=about),
@@ -189,7 +191,6 @@ def test_each_multiplexed_connection_is_checked_and_revocation_ends_all(tmp_path
         own = tasks["shop_db"]
         status = replace(own.status, container=ContainerStatus(container_id=CONTAINER))
         home.backend.put(replace(own, status=status, node_id=NODE_ID))
-        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=14))
         allow(home)
         await permit(home, "exec")
         assert (await clients.call("viewer", "POST", "/swarm-agent/forward"))[0] == 403

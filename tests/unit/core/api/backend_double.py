@@ -137,7 +137,7 @@ class BackendDouble:
         self._controllers: Controllers | None = None
         self._ids = itertools.count(1)
         cluster = Cluster(
-            feature_level=features.latest(),
+            feature_level=features.CURRENT,
             id="c" * 25,
             spec=defaults.cluster_defaults(ClusterSpec()),
             root_ca=ROOT,
@@ -357,8 +357,8 @@ def a_node(id_: str, hostname: str, **more: Any) -> Node:
 def upgrade_nodes(backend: Any) -> None:
     """Let all nodes report the newest feature level, without which they keep no volume of an image."""
     for node in list(backend.store.nodes.all()):
-        if node.feature_level != features.latest():
-            backend.put(msgspec.structs.replace(node, feature_level=features.latest()))
+        if node.feature_level != features.CURRENT:
+            backend.put(msgspec.structs.replace(node, feature_level=features.CURRENT))
 
 
 class House:

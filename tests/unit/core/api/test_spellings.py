@@ -30,8 +30,8 @@ def test_results_match_the_recording(tmp_path):
 
     async def story(home):
         store = home.backend.store
-        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=features.latest()))
-        home.backend.put(replace(store.cluster, feature_level=features.latest()))
+        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=features.CURRENT))
+        home.backend.put(replace(store.cluster, feature_level=features.CURRENT))
         for path, body in {"/info": b"{}", "/networks": b"[]", "/events": b""}.items():
             home.engine.answers[path] = respond(body)
         suite.check(suite.load("spellings"), {"spellings": await asyncio.to_thread(run, home.path)})

@@ -33,7 +33,6 @@ FORWARD = "/swarm-agent/tasks/t1/forward"
 def put_task(home, id_, state=TaskState.RUNNING):
     status = TaskStatus(state=state, container=ContainerStatus(container_id=f"of-{id_}"))
     service = {"service_id": "s1", "service_name": "db", "revision_id": "r1", "slot": 1}
-    home.backend.put(replace(home.backend.store.nodes.get(NODE_ID), feature_level=14))
     home.backend.put(Task(id=id_, node_id=NODE_ID, status=status, **service))
 
 

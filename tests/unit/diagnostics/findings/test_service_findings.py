@@ -297,7 +297,7 @@ def test_job_that_outlasts_its_schedule_is_overdue(c):
 
 
 def test_job_that_exceeds_its_time_limit_has_failed():
-    c = ModelCluster(level=features.LEVEL_14)
+    c = ModelCluster(level=features.PREVIOUS)
     c.add_node("n1")
     c.create(a_spec(mode=JOB, labels=EVERY_MINUTE | {"swarm-agent.job.timeout": "50s"}))
     c.advance(160)

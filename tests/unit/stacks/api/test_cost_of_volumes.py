@@ -26,7 +26,7 @@ def write_stack(folder, service, count):
 async def prepare(home):
     backend = home.backend
     backend.registry["with-volume:1"] = ImageFacts(volumes=("/data",))
-    backend.put(replace(backend.store.nodes.get(NODE_ID), feature_level=features.latest()))
+    backend.put(replace(backend.store.nodes.get(NODE_ID), feature_level=features.CURRENT))
     await home.ask("POST", "/secrets/create", {"Name": "password", "Data": "cHc="})
     spec = backend.store.cluster.spec
     labels = {f"{TARGET}.repository": "/srv/backups", f"{TARGET}.secret": "password"}

@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from swarm_agent.cli.stacks.project_files import read_mounts
+from swarm_agent.core.objects import features
 from tests.unit.stacks.api import test_relative_mounts
 from tests.unit.stacks.api.test_writable_mounts import start
 
@@ -16,8 +17,8 @@ async def deploy(shop, *options):
     return "\n".join(await shop.deploy(*options))
 
 
-async def read_as_released_client(shop):
-    """Return the status and the body of the last response to the requests of swarmctl 0.9.0."""
+async def read_directly(shop, *, sends_unsent=True):
+    """Return the status and the body of the last response to a client that uses only the API."""
 
     def encode(path):
         return base64.b64encode(path.read_bytes()).decode() if path.exists() else None
@@ -30,7 +31,7 @@ async def read_as_released_client(shop):
             body["Contents"] |= {name: encode(shop.folder / name) for name in found["Needed"]}
         elif "NeededMounts" in found:
             body["Mounts"] = read_mounts(found["NeededMounts"])
-            for one in body["Mounts"].values():
+            for one in body["Mounts"].values() if not sends_unsent else ():
                 one.pop("Unsent", None)
         else:
             return status, found
@@ -52,7 +53,7 @@ def test_missing_or_empty_folder_is_refused_until_it_is_allowed(run, mode):
         output = await deploy(shop, "--allow-empty", "./other")
         assert "./dist does not exist, but" in output
         assert "--allow-empty ./dist" in output
-        status, refusal = await read_as_released_client(shop)
+        status, refusal = await read_directly(shop)
         assert (status, "remove the mount" in refusal["message"]) == (400, True)
         assert shop.service.spec == before
         assert "shop_web updated" in await deploy(shop, "--allow-empty", "dist/")
@@ -116,7 +117,9 @@ def test_files_of_a_data_folder_are_named_and_sent_on_request(run):
         output = await deploy(shop, "--strict")
         assert "warning: compose.yaml:1: ./plugins has local files that are not sent (seo/main.php)" in output
         assert ("--send-files ./plugins" in output, "exit" in output) == (True, False)
-        assert "local files that are not sent" in str((await read_as_released_client(shop))[1]["Notes"])
+        assert "local files that are not sent" in str((await read_directly(shop))[1]["Notes"])
+        status, refusal = await read_directly(shop, sends_unsent=False)
+        assert (status, features.OLD_CLIENT in refusal["message"]) == (400, True)
         for data, options in ((b"one", ["--send-files", "./plugins"]), (b"two", [])):
             shop.put("plugins/seo/main.php", data)
             assert "not sent" not in await deploy(shop, *options)

@@ -49,7 +49,7 @@ async def start_and_survey(shop):
 async def go_live(shop, top="", count=1):
     """Deploy ./data, let the service write to it, and change the checkout. Return the volume's folder."""
     await set_label(shop)
-    set_nodes(shop, feature_level=features.latest())
+    set_nodes(shop, feature_level=features.CURRENT)
     shop.put("data/db.json", b"test1")
     for number in range(count):
         shop.put(f"data/{number:02}.jpg", b"photo")
@@ -122,7 +122,7 @@ def test_script_deletes_a_file_that_no_service_has_changed(run):
 def test_build_output_is_no_longer_questioned_once_it_is_read_only(run):
     async def story(shop):
         await set_label(shop)
-        set_nodes(shop, feature_level=features.latest())
+        set_nodes(shop, feature_level=features.CURRENT)
         declare(shop)
         shop.put("data/app-1.js", b"one")
         await shop.deploy()
@@ -287,7 +287,7 @@ def test_invalid_declaration_is_rejected(run, top, mount, text):
 
 def test_files_that_are_sent_to_a_data_folder_are_checked_and_rolled_back(run):
     async def story(shop):
-        set_nodes(shop, feature_level=features.latest())
+        set_nodes(shop, feature_level=features.CURRENT)
         declare(shop)
         await shop.deploy()
         volume = await start_and_survey(shop)

@@ -8,7 +8,7 @@ from swarm_agent.core.objects import features
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_relative_mounts
-from tests.unit.stacks.api.test_incomplete_checkouts import deploy, read_as_released_client
+from tests.unit.stacks.api.test_incomplete_checkouts import deploy, read_directly
 
 run = test_relative_mounts.run
 LOST = "would lose the deployed values of"
@@ -86,7 +86,7 @@ def test_any_field_is_protected_until_the_loss_is_allowed(run, fields, top, vari
         await deploy_and_lose_env_file(shop, fields, variable, **top)
         refusal = f"variable {variable.partition('=')[0]} is not set, but"
         assert refusal in await deploy(shop, "--only", "web")
-        assert refusal in (await read_as_released_client(shop))[1]["message"]
+        assert refusal in (await read_directly(shop))[1]["message"]
         assert "shop_web updated" in await deploy(shop, "--allow-empty", ".env")
         assert "nothing has changed" in await deploy(shop)
 

@@ -29,7 +29,7 @@ def restore(s, path):
     writes = tuple(one for one in group.writes if not store.tables[type(one.record)].get(one.record.id))
     entry = StoreEntry(s.home.backend.now(), (Group("", writes),))
     assert store.apply(store.index + 1, 1, encode_entry(entry)).accepted[0]
-    s.home.backend.put(*(replace(node, feature_level=features.latest()) for node in store.nodes.all()))
+    s.home.backend.put(*(replace(node, feature_level=features.CURRENT) for node in store.nodes.all()))
     s.home.backend.registry["postgres:15"] = ImageFacts(volumes=("/var/lib/postgresql/data", "/archive"))
     return fixture["files"]["compose.yaml"]
 

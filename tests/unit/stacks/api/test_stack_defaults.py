@@ -37,7 +37,7 @@ async def set_label(s, value="true"):
 
 def upgrade_nodes(s):
     s.home.backend.put(
-        *(replace(n, feature_level=features.latest()) for n in s.home.backend.store.nodes.all())
+        *(replace(n, feature_level=features.CURRENT) for n in s.home.backend.store.nodes.all())
     )
 
 

@@ -45,7 +45,7 @@ class Shop(BackendDouble):
         super().__init__(None)
         self.api = Api(self)
         self.behaves_as = {}  # by image, or by image and slot
-        self.set_node(feature_level=features.latest())
+        self.set_node(feature_level=features.CURRENT)
         watcher = DeploymentWatcher(self.store, self.propose, partial(serve, self), self.now)
         self.watcher = loop.create_task(watcher.run())
 

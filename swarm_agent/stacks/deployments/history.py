@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.revisions import canonical, revision_of, same_but_placement
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import (
@@ -32,7 +31,7 @@ from swarm_agent.status.slots import StateReason
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones, besides the last good one
 MAX_STACK_BYTES = 1 << 20  # each deployment rewrites the whole record
-ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record must fit a log entry
+ALWAYS_RESTORABLE = 2  # whatever their size
 MAX_IMAGES = 10  # recorded for one deployment
 MIN_STEADY = 5 * defaults.SECOND  # a shorter run is no evidence that a release works
 
@@ -47,10 +46,6 @@ def find_deployed(view: View, service: Service) -> DeployedService | None:
     return (
         stack.deployments[-1].services.get(service.spec.name or "") if stack and stack.deployments else None
     )
-
-
-def get_level(view: View) -> int:
-    return view.cluster.feature_level if view.cluster is not None else 0
 
 
 def capture(view: View, stack: str) -> States:
@@ -217,24 +212,18 @@ def end_latest(stack: Stack, state: str, now: int, message: str = "", blamed: st
 
 
 def trim(view: View, stack: Stack, protected: Container[int]) -> Stack:
-    """Drop the oldest deployments, and the services of others, except for those with ``protected`` numbers.
-
-    Below feature level 10, a record must fit a log entry, so its size overrules the protection.
-    """
-    level = get_level(view)
+    """Drop the oldest deployments, and the services of others, except for ``protected`` numbers."""
     old, recent = stack.deployments[:-KEPT_DEPLOYMENTS], stack.deployments[-KEPT_DEPLOYMENTS:]
-    rescued = [one for one in old if one.number in protected and level >= features.LEVEL_12]
+    rescued = [one for one in old if one.number in protected]
     deployments = [*(_absorb(view, one, old) for one in rescued), *recent]
     size = len(msgspec.msgpack.encode(replace(stack, deployments=tuple(deployments))))
-    kept = ALWAYS_RESTORABLE if level >= features.LEVEL_10 else 0
-    for index, deployment in enumerate(deployments[: max(0, len(deployments) - kept)]):
+    for index, deployment in enumerate(deployments[: max(0, len(deployments) - ALWAYS_RESTORABLE)]):
         surplus = index < len(deployments) - RESTORABLE or size > MAX_STACK_BYTES
-        if deployment.number in protected and (kept or size <= MAX_STACK_BYTES):
+        if deployment.number in protected:
             continue
         if surplus and deployment.services and deployment.state != "running":
             size -= len(msgspec.msgpack.encode(deployment.services))
-            summary = summarize(deployment) if level >= features.LEVEL_13 else ""
-            deployments[index] = replace(deployment, services={}, inputs=None, summary=summary)
+            deployments[index] = replace(deployment, services={}, inputs=None, summary=summarize(deployment))
     return replace(stack, deployments=tuple(deployments))
 
 

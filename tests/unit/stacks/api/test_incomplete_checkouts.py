@@ -8,6 +8,7 @@ import pytest
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.objects import features
 from tests.unit.stacks.api import test_relative_mounts
+from tests.unit.stacks.api.test_live_files import start_and_survey
 from tests.unit.stacks.api.test_writable_mounts import start
 
 run = test_relative_mounts.run
@@ -111,7 +112,7 @@ def test_files_of_a_data_folder_are_named_and_sent_on_request(run):
     async def story(shop):
         shop.put("plugins/.gitkeep")
         await shop.mount("./plugins:/plugins")
-        volume = (await start(shop))[1]
+        volume = await start_and_survey(shop)
         (volume / "live").write_text("live")
         shop.put("plugins/seo/main.php", b"one")
         output = await deploy(shop, "--strict")
@@ -122,7 +123,9 @@ def test_files_of_a_data_folder_are_named_and_sent_on_request(run):
         assert (status, features.OLD_CLIENT in refusal["message"]) == (400, True)
         for data, options in ((b"one", ["--send-files", "./plugins"]), (b"two", [])):
             shop.put("plugins/seo/main.php", data)
-            assert "not sent" not in await deploy(shop, *options)
+            output = await deploy(shop, *options)
+            assert "exit" not in output, output
+            assert "not sent" not in output
             await start(shop)
             assert shop.sources == ["shop_dir.plugins"]
             assert ((volume / "seo/main.php").read_bytes(), (volume / "live").read_text()) == (data, "live")

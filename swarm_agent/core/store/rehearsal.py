@@ -1,4 +1,4 @@
-"""A rehearsal is a restored swarm that must not act as production (feature level 11). Pure.
+"""A rehearsal is a restored swarm that must not act as production. Pure.
 
 The mode is in the first snapshot of the swarm's log and never changes, so no part ever runs without it.
 

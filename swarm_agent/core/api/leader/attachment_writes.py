@@ -44,18 +44,14 @@ async def attach(backend: Leader, command: AttachContainer) -> Response:
     if not _ID.fullmatch(id_):
         raise InvalidSpec("invalid attachment id")
     found = await _allocate(backend, id_, command, exhausted=False)
-    if _get_cause(found) == Cause.NO_FREE_ADDRESS:
+    if found.refused_code == Cause.NO_FREE_ADDRESS:
         found = await _allocate(backend, id_, command, exhausted=True)
     if found.refused:
         await _write(backend, id_, lambda: _undo_refused(backend.store, id_))
         raise FailedPrecondition(
             f"container {command.container} gets no address: {found.refused}"
-        ).with_cause(_get_cause(found))
+        ).with_cause(found.refused_code)
     return json_response(msgspec.to_builtins(found), 201)
-
-
-def _get_cause(attachment: Attachment) -> str:
-    return attachment.refused_code
 
 
 async def _allocate(backend: Leader, id_: str, command: AttachContainer, *, exhausted: bool) -> Attachment:

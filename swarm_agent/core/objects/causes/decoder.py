@@ -14,38 +14,24 @@ from swarm_agent.core.objects.causes.codes import Cause
 
 _PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
 
+_NO_LEADER = ("does not have a leader", "is not the leader")
 _READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
 _BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
-
-_API_ERRORS = (
-    ("has an operation in progress (backup)", Cause.BACKUP_RUNNING),
-    ("update out of sequence", Cause.OUT_OF_SEQUENCE),
-    ("does not have a leader", Cause.NO_LEADER),
-    ("is not the leader", Cause.NO_LEADER),
-    ("has no session with the leader", Cause.NO_LEADER),
-)
 
 
 def decode_task_error(error: str) -> str:
     return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""
 
 
-def decode_refusal(text: str) -> str:
-    """Return why an attachment gets no address."""
-    if text.startswith("no free address"):
-        return Cause.NO_FREE_ADDRESS
-    return Cause.ADDRESS_IN_USE if text.endswith("is already in use") else ""
-
-
 def read_api_error(body: Mapping[str, Any]) -> str:
-    """Return the cause in the body of an error response. Older agents and engines send only a message."""
-    return str(body.get("cause") or _decode_api_error(str(body["message"])))
+    """Return the cause in the body of an error response.
 
-
-def _decode_api_error(message: str) -> str:
-    if message == "page not found":  # agents pass unknown paths to the engine
-        return Cause.UNKNOWN_ROUTE
-    return next((code for text, code in _API_ERRORS if text in message), "") or decode_refusal(message)
+    The engine, which gets the paths that agents do not know, sends none. Nor does an error that came by RPC.
+    """
+    message = str(body["message"])
+    if message == "page not found":
+        return str(body.get("cause") or Cause.UNKNOWN_ROUTE)
+    return str(body.get("cause") or (Cause.NO_LEADER if any(text in message for text in _NO_LEADER) else ""))
 
 
 def reports_missing_image(task_error: str) -> bool:

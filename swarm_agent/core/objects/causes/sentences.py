@@ -1,6 +1,6 @@
 """The sentences that are written beside cause codes.
 
-Older nodes, swarms below feature level 11 and users' scripts have only these words, so they must not change.
+Users' scripts have only these words, so they must not change.
 Code only writes them: decisions read the codes.
 """
 

@@ -1,4 +1,4 @@
-"""The stored certificates of HTTPS routes, and their issuers (feature level 8)."""
+"""The stored certificates of HTTPS routes, and their issuers."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class CertificateIssuers(Record, frozen=True, kw_only=True, tag="certificateissu
 
     acme: AcmeAccount | None = None
     private: PrivateRoot | None = None  # created for the first name that needs it
-    fronts: TrustedFronts | None = None  # written by the API (feature level 10)
+    fronts: TrustedFronts | None = None  # written by the API
 
 
 class IssuedCertificate(_Part, frozen=True, kw_only=True):

@@ -22,7 +22,7 @@ UNPROVEN: Final = "unproven"  # no task has shown that it works, or it was repla
 
 
 class ServiceResult(Part, frozen=True, kw_only=True):
-    """Whether the release of a service has worked (feature level 12). ``deployments.results`` decides."""
+    """Whether the release of a service has worked. ``deployments.results`` decides."""
 
     state: str
     deployment: int  # the number of the one that made or first found the release
@@ -34,7 +34,6 @@ class ServiceResult(Part, frozen=True, kw_only=True):
     reason: str = ""  # a ``StateReason``; also "running" for an undecided release that was found running
     message: str = ""
     task_id: str = ""
-    # Feature level 13:
     has_run_steadily: bool = False  # the evidence of a success; others have completed, or need none
     replaces_worker: bool = False  # an earlier release kept running, so an exit with 0 is no evidence
 
@@ -53,7 +52,7 @@ class DeployedService(Part, frozen=True, kw_only=True):
     tracked: tuple[ContentRef, ...] = ()
     registry_auth: str = ""
     held: bool = False  # the revision never ran, because it waited for a job
-    result: ServiceResult | None = None  # feature level 12
+    result: ServiceResult | None = None  # None: an old record, from which the conversion could infer none
 
     def __post_init__(self) -> None:
         """Let other threads run: decoding a large stack would otherwise hold up Raft's heartbeats."""
@@ -67,11 +66,11 @@ class DeploymentAuthor(Part, frozen=True, kw_only=True):
 
     client: str  # as the audit log names it, which may include an address
     deployer: str = ""  # the name of the identity, if it has the role deployer
-    account: str = ""  # the login of a local client, such as "alice on host1"; feature level 13
+    account: str = ""  # the login of a local client, such as "alice on host1"
 
 
 class Deployment(Part, frozen=True, kw_only=True):
-    """One change of a stack by ``swarmctl stack deploy`` or a rollback. Optional fields need level 8."""
+    """One change of a stack by ``swarmctl stack deploy`` or a rollback."""
 
     number: int
     at: int
@@ -83,20 +82,18 @@ class Deployment(Part, frozen=True, kw_only=True):
     message: str = ""
     ended_at: int = 0
     before: dict[str, DeployedService | None] = {}  # while it is running: what it changed; None: it was added
-    # Feature level 10:
     author: DeploymentAuthor | None = None
     images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
     omitted_images: int = 0
     failure: str = ""  # of its first service that failed, unless ``message`` has that
-    warning: str = ""  # level 11: its requests still failed when the next one replaced it
-    # Feature level 12:
+    warning: str = ""  # its requests still failed when the next one replaced it
     blamed: str = ""  # the service that its failure names
     returns_to: int = (
         0  # the good deployment that its automatic rollback restores, if undoing it is not enough
     )
     forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
-    summary: str = ""  # level 13: ``history.summarize``, once ``services`` and their results are dropped
-    only: tuple[str, ...] = ()  # level 14: the services that it deployed, if it held the others back
+    summary: str = ""  # ``history.summarize``, once ``services`` and their results are dropped
+    only: tuple[str, ...] = ()  # the services that it deployed, if it held the others back
     inputs: ProjectInputs | None = None  # level 15: those of the stack after it, which a rollback restores
 
     def list_states(self) -> list[DeployedService]:
@@ -111,7 +108,7 @@ class Deployment(Part, frozen=True, kw_only=True):
 
 
 class RouteErrors(Part, frozen=True, kw_only=True):
-    """A release fails nearly all requests of a route (feature level 11)."""
+    """A release fails nearly all requests of a route."""
 
     revision_id: str
     since: int  # when the leader first suspected it
@@ -128,7 +125,7 @@ class RouteErrors(Part, frozen=True, kw_only=True):
     requests: int = 0
     errors: int = 0
     task_id: str = ""  # the task with the most errors
-    is_refusal: bool = False  # the errors have a status of 4xx, and count as an outage (feature level 12)
+    is_refusal: bool = False  # the errors have a status of 4xx, and count as an outage
 
     @property
     def is_confirmed(self) -> bool:

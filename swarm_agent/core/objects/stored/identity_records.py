@@ -1,4 +1,4 @@
-"""The stored identities of API clients (feature level 8). Times are nanoseconds since the epoch."""
+"""The stored identities of API clients. Times are nanoseconds since the epoch."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Identity(Record, frozen=True, kw_only=True, tag="identity"):
     stacks: tuple[str, ...] = ()  # sorted; an admin has none
     expires: int
     keys: tuple[IdentityKey, ...] = ()  # the active ones
-    # Level 15, but a recovery writes it at any level. An older manager refuses these keys too.
+    # Level 15, but a recovery writes it at any level. The previous release refuses these keys too.
     inactive_keys: tuple[IdentityKey, ...] = ()
     owners: tuple[str, ...] = ()  # level 15: the inventories that list it
     suspended: bool = False  # level 15: its last owner has deleted its entry

@@ -1,4 +1,4 @@
-"""The images that managers store (feature level 8). Their blobs are files outside the Raft log."""
+"""The images that managers store. Their blobs are files outside the Raft log."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ class StoredImage(Record, frozen=True, kw_only=True, tag="storedimage"):
     pushed_at: int = 0  # of the last commit
     holders: tuple[str, ...] = ()  # ids of the managers that have all blobs
     errors: dict[str, str] = {}  # by node id: why a manager cannot get a copy
-    built: bool = False  # only deployments from source have named it (feature level 11)
-    inputs: str = ""  # identifies what its client built it from (feature level 12)
+    built: bool = False  # only deployments from source have named it
+    inputs: str = ""  # identifies what its client built it from
 
     @property
     def repository(self) -> str:

@@ -1,4 +1,4 @@
-"""What was lost with a node (feature level 12). See ``data.departures.losses``."""
+"""What was lost with a node. See ``data.departures.losses``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class VolumeLoss(Part, frozen=True, kw_only=True):
     backup: str = ""
     saved_at: int = 0
     until: int = 0
-    may_lose_more: bool = False  # of a failover, as in ``VolumeOperation`` (feature level 13)
+    may_lose_more: bool = False  # of a failover, as in ``VolumeOperation``
 
 
 class LostNode(Part, frozen=True, kw_only=True):

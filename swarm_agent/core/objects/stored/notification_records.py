@@ -1,4 +1,4 @@
-"""The stored settings and state of notifications (feature level 7)."""
+"""The stored settings and state of notifications."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class NotificationJournal(_Part, frozen=True, kw_only=True):
     last_number: int = 0
     dropped: int = 0  # the number of the last message that a full outbox lost
     deliveries: dict[str, DeliveryStatus] = {}  # by receiver
-    events: dict[str, int] = {}  # Level 13. When each recent event was reported, by its key.
+    events: dict[str, int] = {}  # When each recent event was reported, by its key.
 
 
 class Notifications(Record, frozen=True, kw_only=True, tag="notifications"):

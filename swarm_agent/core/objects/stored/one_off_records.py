@@ -1,4 +1,4 @@
-"""What distinguishes the job of a one-off task from other jobs (feature level 10)."""
+"""What distinguishes the job of a one-off task from other jobs."""
 
 from __future__ import annotations
 

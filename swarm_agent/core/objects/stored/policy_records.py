@@ -1,4 +1,4 @@
-"""The stored policy of a restricted stack (feature level 8)."""
+"""The stored policy of a restricted stack."""
 
 from __future__ import annotations
 
@@ -24,7 +24,6 @@ class PolicySpec(Spec, frozen=True, kw_only=True):
     max_tasks: int = 0
     max_memory_bytes: int = 0
     max_nano_cpus: int = msgspec.field(default=0, name="MaxNanoCPUs")
-    # Feature level 10:
     allow: tuple[str, ...] = ()  # see ``access.policy.permissions``
     max_pids: int = 0
     max_networks: int = 0
@@ -45,4 +44,4 @@ class StackPolicy(Record, frozen=True, kw_only=True, tag="stackpolicy"):
     """
 
     spec: PolicySpec
-    orders: tuple[CertificateOrder, ...] = ()  # that count against max_certificates; feature level 10
+    orders: tuple[CertificateOrder, ...] = ()  # that count against max_certificates

@@ -97,10 +97,10 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     feature_level: int = 1
     removed_nodes: dict[str, int] = {}  # node id -> when its last certificate expires
     mutes: dict[str, Mute] = {}  # by what they mute, such as "SERVICE_SHORT service web"
-    state_backup: StateBackup | None = None  # level 6
-    lineage: str = ""  # level 11: see ``objects.backup_choice``; "": it was never restored
-    rehearsal: str = ""  # level 11: see ``core.store.rehearsal``
-    lost_nodes: tuple[LostNode, ...] = ()  # level 12: the last ones that were removed as lost
+    state_backup: StateBackup | None = None
+    lineage: str = ""  # see ``objects.backup_choice``; "": it was never restored
+    rehearsal: str = ""  # see ``core.store.rehearsal``
+    lost_nodes: tuple[LostNode, ...] = ()  # the last ones that were removed as lost
     encrypted: bool = False  # level 15: the default that the label overrides; read ``encryption.of_all``
 
 
@@ -213,9 +213,9 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     plugins: tuple[EnginePlugin, ...] = ()
     generic: tuple[Generic, ...] = ()  # other reservable resources, including devices
     volumes: tuple[str, ...] = ()  # names of its local volumes, sorted
-    # by name, except plain local volumes; None: not reported (feature level 4)
+    # by name, except plain local volumes; None: not reported
     volume_details: dict[str, VolumeDetails] | None = None
-    # "rsync", "restic", and "btrfs" if it has a pool; the port of its transfer server (feature level 5)
+    # "rsync", "restic", and "btrfs" if it has a pool; the port of its transfer server
     volume_tools: tuple[str, ...] = ()
     volume_port: int = 0
     cert_issuer_subject: bytes = b""  # DER
@@ -234,11 +234,11 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     tunnel_key: bytes = b""  # its public key of WireGuard, for encrypted networks; empty: it can have none
     tunnel_port: int = 0  # where it is reached for these, UDP
     other_swarm: str = ""  # the state of the engine's own swarm mode; "" if it is not used
-    port_handover: dict[str, PortHandover] = {}  # by service id (feature level 5)
-    unlimited_logs: bool = False  # the engine does not rotate them (feature level 11)
-    unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files (feature level 12)
-    pool: PoolState | None = None  # feature level 13
-    # Feature level 14. Whether a standby has each image and host path that it was asked to check.
+    port_handover: dict[str, PortHandover] = {}  # by service id
+    unlimited_logs: bool = False  # the engine does not rotate them
+    unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files
+    pool: PoolState | None = None
+    # Whether a standby has each image and host path that it was asked to check.
     standby_needs: dict[str, bool] = {}
     # Feature level 15. True for the mount point of each network file system, False for local ones in those.
     network_mounts: dict[str, bool] = {}
@@ -257,7 +257,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
     fenced: bool = False  # it is down, and everything that it ran under a lease has ended
     pause: int = 0  # how long a new leader waits for a node that restarts or is slow, nanoseconds
-    message_code: str = ""  # level 11
+    message_code: str = ""
 
     @property
     def is_silent(self) -> bool:
@@ -280,7 +280,7 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
     cert_keys: tuple[bytes, ...] = ()  # SHA-256 of the public keys of its last two certificates, newest first
     feature_level: int = 0  # the highest level its daemon knows; 0: not reported (objects/features.py)
     active_since: int = 0  # since when it takes tasks, nanoseconds; 0 while it is down or not active
-    departure: Departure | None = None  # it is leaving the swarm (feature level 12)
+    departure: Departure | None = None  # it is leaving the swarm
     removed_services: tuple[str, ...] = ()  # ids of those whose volumes it has to set aside (level 15)
 
     @property
@@ -318,15 +318,15 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     contents: tuple[ContentRef, ...] = ()  # of secrets, then of configs, in the order of the references
     pre_start: PreStart | None = None
     singleton: bool = False  # never two tasks at once, even in a partition: they run under a lease
-    discovery: bool = False  # its tasks get the read-only socket (feature level 8)
-    http_port: int = 0  # at which the reverse proxy reaches its tasks (feature level 8)
-    one_off: bool = False  # a client attaches to its task (feature level 10)
-    devices: tuple[DeviceMapping, ...] = ()  # feature level 10
-    privileged: bool = False  # feature level 11
-    host_pid: bool = False  # feature level 11
-    http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all (feature level 10)
-    has_run: bool = False  # set when a task that ran is deleted; the only field that changes (level 6)
-    isolated: bool = False  # level 11: only as it is sent to the nodes of a rehearsal
+    discovery: bool = False  # its tasks get the read-only socket
+    http_port: int = 0  # at which the reverse proxy reaches its tasks
+    one_off: bool = False  # a client attaches to its task
+    devices: tuple[DeviceMapping, ...] = ()
+    privileged: bool = False
+    host_pid: bool = False
+    http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all
+    has_run: bool = False  # set when a task that ran is deleted; the only field that changes
+    isolated: bool = False  # only as it is sent to the nodes of a rehearsal
 
     @property
     def listeners(self) -> tuple[TaskListener, ...]:
@@ -349,9 +349,9 @@ class UpdateStatus(Part, frozen=True, kw_only=True):
     message: str
     started_at: int = 0
     completed_at: int = 0
-    awaits_volume: bool = False  # level 10: it is paused until the service's volumes are available
-    stored_cause: UpdateCause | None = None  # level 11
-    is_retried: bool = False  # level 12: it is paused until its failed slots run
+    awaits_volume: bool = False  # it is paused until the service's volumes are available
+    stored_cause: UpdateCause | None = None
+    is_retried: bool = False  # it is paused until its failed slots run
 
     @property
     def cause(self) -> UpdateCause:
@@ -377,20 +377,20 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     endpoint: ServiceEndpoint | None = None
     update_status: UpdateStatus | None = None
     registry_auth: str = ""  # X-Registry-Auth for the registry of its image
-    former_logins: dict[str, str] = {}  # the same for earlier images, by registry; feature level 10
+    former_logins: dict[str, str] = {}  # the same for earlier images, by registry
     rebalancing: int = 0  # how many of its tasks may move at a time to rebalance it; 0: not being rebalanced
     evened: int = 0  # ``active_since`` of the last node for which the on-join policy rebalanced it
     tracked: tuple[ContentRef, ...] = ()  # newest handled version of each tracked secret and config
-    scaling: ScalingStatus | None = None  # feature level 8
-    one_off: OneOff | None = None  # feature level 10
-    route_errors: RouteErrors | None = None  # feature level 11; read it with ``core.control.route_errors``
-    had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
-    unproven_revisions: tuple[str, ...] = ()  # rotations replaced them before they worked; feature level 11
-    predecessors: tuple[str, ...] = ()  # ids of the removed services whose data it took; feature level 12
-    retried_at: int = 0  # when a client last repeated its failed release; feature level 12
-    stopped_at: int = 0  # since when it should have no tasks, whatever its spec states; feature level 12
-    stops_after: tuple[str, ...] = ()  # ids of the dependents that were stopped with it; feature level 12
-    started_at: int = 0  # of the last request to start it, which frees its ended slots; feature level 12
+    scaling: ScalingStatus | None = None
+    one_off: OneOff | None = None
+    route_errors: RouteErrors | None = None  # read it with ``core.control.route_errors``
+    had_addresses: bool = False  # a spec has limited ports to some host addresses
+    unproven_revisions: tuple[str, ...] = ()  # rotations replaced them before they worked
+    predecessors: tuple[str, ...] = ()  # ids of the removed services whose data it took
+    retried_at: int = 0  # when a client last repeated its failed release
+    stopped_at: int = 0  # since when it should have no tasks, whatever its spec states
+    stops_after: tuple[str, ...] = ()  # ids of the dependents that were stopped with it
+    started_at: int = 0  # of the last request to start it, which frees its ended slots
     kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
     image_paths: tuple[str, ...] = ()  # where any of its images has had data; level 15
 
@@ -419,9 +419,9 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     started_at: int = 0  # when it first was RUNNING
     finished_at: int = 0  # when it became terminal
     addresses: tuple[NetworkAddress, ...] = ()  # on local networks, whose addresses the engine assigns
-    message_code: str = ""  # level 11; whoever changes ``message`` or ``err`` also sets its code
+    message_code: str = ""  # whoever changes ``message`` or ``err`` also sets its code
     err_code: str = ""
-    lease: int = 0  # level 12: the ``Task.lease`` that its node enforces
+    lease: int = 0  # the ``Task.lease`` that its node enforces
     # Level 15. Digests of the files in the local data that it may write, by name, as far as they are known.
     digests_before: dict[str, str] = {}  # before it started
     digests_after: dict[str, str] = {}  # after it was shut down
@@ -445,8 +445,8 @@ class Reason(Part, frozen=True, kw_only=True):
     nodes: int
     text: str
     best: str = ""  # the nearest miss at the time when the other three last changed
-    cause_code: str = ""  # level 11
-    volumes: tuple[str, ...] = ()  # level 11: those that "volume-moved" is about
+    cause_code: str = ""
+    volumes: tuple[str, ...] = ()  # those that "volume-moved" is about
 
     @property
     def cause(self) -> str:
@@ -472,12 +472,10 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     preset: str = ""  # global modes: the node it belongs to
     iteration: int = 0  # jobs: the run it belongs to
     failures: int = 0  # consecutive early failures of this slot; determines the restart delay
-    recovered_at: int = 0  # level 11: when an earlier task ended the crash loop of those failures
+    recovered_at: int = 0  # when an earlier task ended the crash loop of those failures
     replaces: str = ""  # the running task that it replaces (drain, rebalance)
     generic: tuple[Generic, ...] = ()  # the generic resources of its node that are assigned to it
-    lease: int = (
-        0  # level 12: when it was asked to run under its node's lease (``data.failover.leasing``); 0: not
-    )
+    lease: int = 0  # when it was asked to run under its node's lease (``data.failover.leasing``); 0: not
 
     @property
     def ready(self) -> bool:
@@ -565,8 +563,8 @@ class Attachment(Record, frozen=True, kw_only=True, tag="attachment"):
     node_address: str = ""  # on the node network; "" until allocated
     ports: tuple[PortConfig, ...] = ()  # published on its host alone
     refused: str = ""  # why it gets no address
-    refused_code: str = ""  # level 11
-    state: AttachmentState = "running"  # feature level 4
+    refused_code: str = ""
+    state: AttachmentState = "running"
 
     @property
     def complete(self) -> bool:
@@ -622,7 +620,7 @@ class VolumeCopy(Part, frozen=True, kw_only=True):
 
 
 class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
-    """The copy of a local volume or host directory that a slot last used (feature level 4).
+    """The copy of a local volume or host directory that a slot last used.
 
     ``id`` is ``<service>/<slot>/<volume>``, by names, so that the claim outlives its service.
     """
@@ -638,15 +636,15 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     retired: bool = False  # the slot was scaled away while others remained
     restored: bool = False  # from a backup, and no operator has chosen a copy since
     awaits_host: bool = False  # from a backup, and no task has started since
-    given_up: bool = False  # level 11: an operator chose to continue without its lost data
-    unchanged: tuple[VolumeCopy, ...] = ()  # level 12: left behind while they equalled the project's files
+    given_up: bool = False  # an operator chose to continue without its lost data
+    unchanged: tuple[VolumeCopy, ...] = ()  # left behind while they equalled the project's files
     abandoned: bool = False  # level 15: an operator removes the node, and leaves this data on it
     first_digest: str = ""  # level 15: of the copy's files before the slot's first task started there
     unwritten: bool = False  # level 15: the slot's last task has stopped, and left the files as they were
 
 
 class GroupPart(Record, frozen=True, kw_only=True, tag="grouppart"):
-    """A part of a group's compressed writes, stored until that group is applied (feature level 10)."""
+    """A part of a group's compressed writes, stored until that group is applied."""
 
     data: bytes
 

@@ -1,4 +1,4 @@
-"""What the autoscaler stores in a service (feature level 8)."""
+"""What the autoscaler stores in a service."""
 
 from __future__ import annotations
 

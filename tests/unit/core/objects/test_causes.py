@@ -1,4 +1,4 @@
-"""The sentences of released versions are still understood and written, and a code overrides them.
+"""The sentences of released versions are still written, and a code overrides them.
 
 The texts are copied from the releases' sources. Never change one: add the new sentence instead.
 """
@@ -9,7 +9,7 @@ from swarm_agent.core.agent.tasks.container_words import end_of, health_of
 from swarm_agent.core.objects.causes import decoder, sentences
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.enums import NodeState
-from swarm_agent.core.objects.errors import NoLeader, OutOfSequence
+from swarm_agent.core.objects.errors import NoLeader
 from swarm_agent.core.objects.stored.records import NodeStatus, Reason, TaskStatus, UpdateStatus
 from swarm_agent.core.raft.errors import NotLeader
 from swarm_agent.core.rpc.grpc import Redirect
@@ -49,27 +49,15 @@ def test_errors_of_the_agent_are_redacted_and_shortened():
 
 
 @pytest.mark.parametrize(
-    ("message", "cause"),
-    [
-        ("volume data has an operation in progress (backup): wait for it", "backup_running"),
-        ("volume data has an operation in progress (move): wait for it", ""),
-        ("rpc error: code = Unknown desc = update out of sequence", "out_of_sequence"),
-        ("The swarm does not have a leader. It's possible that too few managers are online.", "no_leader"),
-        ("this manager is not the leader; there is no leader now, try again", "no_leader"),
-        ("node w1 has no session with the leader: docker node ls shows its state", "no_leader"),
-        ("container c gets no address: address 10.0.1.5 is already in use", "address_in_use"),
-        ("no free address in 10.0.1.0/24", "no_free_address"),
-        ("page not found", "unknown_route"),
-        ("service web not found", ""),
-    ],
+    ("message", "cause"), [("page not found", "unknown_route"), ("service web not found", "")]
 )
-def test_error_of_an_older_agent_is_decoded(message, cause):
+def test_error_of_the_engine_is_decoded(message, cause):
     assert decoder.read_api_error({"message": message}) == cause
 
 
-@pytest.mark.parametrize("error", [NoLeader(), NotLeader(None), Redirect(""), OutOfSequence()])
-def test_error_has_the_words_that_older_clients_decode(error):
-    assert decoder.read_api_error({"message": str(error)}) == error.cause_code != ""
+@pytest.mark.parametrize("error", [NoLeader(), NotLeader(None), Redirect("")])
+def test_error_that_came_by_rpc_is_decoded(error):
+    assert decoder.read_api_error({"message": str(error)}) == Cause.NO_LEADER
 
 
 def test_remaining_texts_are_decoded():

@@ -202,10 +202,7 @@ def swarmctl() -> str:
     out = [
         "# swarmctl\n",
         GENERATED,
-        (
-            "`recover` is an alias of `restore`, and `story` a deprecated alias of `history`. "
-            "Global options go before the command:\n"
-        ),
+        "`recover` is an alias of `restore`. Global options go before the command:\n",
         "| option | |\n|---|---|\n" + "\n".join(_arguments(parser)) + "\n",
     ]
     for name, command in _commands(parser):

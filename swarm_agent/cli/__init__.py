@@ -13,8 +13,16 @@ import signal
 import sys
 from typing import Any
 
-from swarm_agent.cli.client import AGENT_SOCKET, SSH, Failed, add_command, call, close_links
-from swarm_agent.cli.help import DEPRECATED, POINTERS, CommandParser, build_completion, skip_endpoint_options
+from swarm_agent.cli.client import (
+    AGENT_SOCKET,
+    SSH,
+    Failed,
+    add_command,
+    call,
+    close_links,
+    refuse_old_releases,
+)
+from swarm_agent.cli.help import POINTERS, CommandParser, build_completion, skip_endpoint_options
 from swarm_agent.cli.projects.short_names import complete_services, complete_stack
 from swarm_agent.cli.projects.swarm_choice import choose_swarm
 from swarm_agent.cli.terminal import guard_terminal
@@ -24,7 +32,7 @@ _MODULES = {
     "inventory": "init",
     "projects.commands": "use",
     "versions": "versions",
-    "services": "plan why drain history story revisions rollback pause retry rebalance",
+    "services": "plan why drain history revisions rollback pause retry rebalance",
     "one_off": "run",
     "tasks": "exec logs",
     "copying.command": "cp",
@@ -55,6 +63,7 @@ _MODULE_OF = {command: module for module, commands in _MODULES.items() for comma
 _DEPLOY_MODULE = "stacks.deploy_commands"  # the part of stacks.commands that a deployment needs
 # Their usage omits --version.
 _DAILY_MODULES = (_DEPLOY_MODULE, "stacks.commands", "tasks", "one_off", "copying.command")
+_ANY_RELEASE = ("status", "versions", "backup")  # what an operator needs before an upgrade
 _MANUAL_TOPIC = re.compile(r"[A-Z]+|\w+_\w+|.+\.md(#.*)?")  # a finding's code or a page, but no command
 
 
@@ -205,14 +214,13 @@ def main(argv: list[str] | None = None) -> None:
 
 def _run(words: list[str]) -> None:
     arguments = arguments_parser(*skip_endpoint_options(words)[:2]).parse_args(words)
-    if new := DEPRECATED.get(arguments.command):
-        print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
     path = ""
     try:
         complete_stack(arguments)
         path = choose_swarm(arguments)
-        complete_services(path, arguments)
-        arguments.run(path, arguments)
+        with contextlib.nullcontext() if arguments.command in _ANY_RELEASE else refuse_old_releases():
+            complete_services(path, arguments)
+            arguments.run(path, arguments)
         _print_pointer(arguments.command)
     except Failed as err:
         from swarm_agent.cli.projects.error_notes import list_notes  # noqa: PLC0415

@@ -23,6 +23,7 @@ from swarm_agent.cli.client import (
     Failed,
     add_command,
     call,
+    check_release,
     describe_refusal,
 )
 from swarm_agent.cli.identities import print_unconfirmed
@@ -86,7 +87,7 @@ def store_in_target(path: str) -> None:
 
 def find_status(path: str) -> dict[str, Any] | None:
     """Return the status of the state's backups; None without such a target, or if the agent withholds it."""
-    with contextlib.suppress(Failed):  # an earlier release, or a role that may not see it
+    with contextlib.suppress(Failed):  # the role may not see it
         status: dict[str, Any] = call(path, "GET", STATE_BACKUP)
         return status if status["Repository"] else None
     return None
@@ -204,6 +205,7 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
     connection.timeout = RECOVER_S
     try:
         data = read_file(arguments.file, MAX_BACKUP_BYTES)
+        check_release(path)
         mark = Path(f"{arguments.file}{DEFAULT_MARK}")
         if mark.exists() and mark.read_bytes() == _compute_digest(data):
             query += "&ByDefault=true"

@@ -11,11 +11,12 @@ import re
 import socket
 import sys
 import threading
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
+from swarm_agent.cli import release_check
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
 from swarm_agent.cli.links.ssh_options import parse_destination
 
@@ -30,8 +31,8 @@ SSH = "ssh://"
 CONTEXT = "context://"
 OUTCOME_UNKNOWN = "The request may have arrived. Check whether it took effect before you repeat it."
 UNKNOWN_ROUTE = (
-    "this server does not know the command: upgrade swarm-agent there, or connect to a host that runs it"
-    " with -H ssh://USER@HOST or DOCKER_HOST"
+    "this server does not know the command: run the playbook swarm.cluster.upgrade, or connect to a host"
+    " that runs swarm-agent with -H ssh://USER@HOST or DOCKER_HOST"
 )
 _WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
 _READING_POSTS = re.compile(
@@ -46,6 +47,8 @@ _stale: list[
     str
 ] = []  # how old the last answer was, if it was; said once, because commands that wait ask again and again
 NEEDS_LEADER = ContextVar("needs_leader", default=False)  # whether stale responses are errors
+_CHECK_PATIENCE_S = 10.0  # /info needs the engine, which may hang
+_release_is_unknown = threading.Event()  # set while the command has yet to check the agent's release
 Run = Callable[[str, argparse.Namespace], None]  # the socket's path, and the parsed arguments
 
 
@@ -225,7 +228,10 @@ def call(path: str, method: str, target: str, body: Any = None, patience_s: floa
     Raises:
         Failed: the agent cannot be reached, or it refused.
     """
-    data = exchange(path, method, target, body, patience_s)
+    return _decode(path, exchange(path, method, target, body, patience_s))
+
+
+def _decode(path: str, data: bytes) -> Any:
     try:
         return json.loads(data) if data.strip() else None
     except ValueError as err:
@@ -237,6 +243,50 @@ def fetch(path: str, target: str) -> str:
     return exchange(path, "GET", target, None).decode()
 
 
+@contextlib.contextmanager
+def refuse_old_releases() -> Iterator[None]:
+    """Check the agent's release with the first request of the block."""
+    _release_is_unknown.set()
+    try:
+        yield
+    finally:
+        _release_is_unknown.clear()
+
+
+def check_release(path: str, response: http.client.HTTPResponse | None = None) -> None:
+    """Raise Failed if the agent or its swarm is too old. Only the first call has any cost.
+
+    ``response``: that to a read. Without one, as before a change, this needs a request of its own.
+    """
+    if not _release_is_unknown.is_set():
+        return
+    if response is None:
+        response = _send(path, ("GET", "/swarm?noTokens=1"), None, {}, PATIENCE_S, is_repeatable=True)[0]
+    elif response.status in _UNAVAILABLE:  # it is reported as it is
+        return
+    is_accepted = release_check.is_accepted(response.getheader(release_check.HEADER))
+    if not is_accepted and (refusal := _find_refusal(path)):
+        raise Failed(refusal)
+    _release_is_unknown.clear()
+
+
+def _find_refusal(path: str) -> str:
+    """Judge an agent without the header, which the previous release does not send either."""
+
+    def read(target: str, timeout_s: float) -> Any:
+        response, body = _send(path, ("GET", target), None, {}, timeout_s, is_repeatable=True)
+        if response.status >= 400:
+            raise make_failure(response.status, body)
+        return _decode(path, body)
+
+    with contextlib.suppress(Failed, LookupError, TypeError):  # it is no manager, or its engine is down
+        return release_check.judge_level(read("/info", _CHECK_PATIENCE_S)["Swarm"]["FeatureLevel"])
+    try:
+        return release_check.judge_release(read(release_check.RELEASE_PATH, PATIENCE_S)["info"]["version"])
+    except (LookupError, TypeError):
+        return UNKNOWN_ROUTE
+
+
 def send_request(
     path: str,
     request: tuple[str, str],
@@ -246,7 +296,28 @@ def send_request(
     *,
     is_repeatable: bool,
 ) -> tuple[http.client.HTTPResponse, bytes]:
-    """Return the response of any status, and its body. ``request``: method and target. Raises Failed.
+    """Return the response of any status, and its body. ``request``: method and target. Raises Failed."""
+    if not _is_read(*request):
+        check_release(path)
+    response, content = _send(path, request, body, headers, timeout_s, is_repeatable=is_repeatable)
+    check_release(path, response)
+    return response, content
+
+
+def _is_read(method: str, target: str) -> bool:
+    return method == "GET" or _READING_POSTS.match(target) is not None
+
+
+def _send(
+    path: str,
+    request: tuple[str, str],
+    body: bytes | None,
+    headers: Mapping[str, str],
+    timeout_s: float,
+    *,
+    is_repeatable: bool,
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Send a request without the check of the release.
 
     A repeatable request is sent once more if the link is lost, or if an idle connection had ended.
     It also goes to a project's other managers, as does any request whose connection could not be opened.
@@ -291,6 +362,7 @@ def open_response(connection: ApiConnection, path: str, target: str) -> http.cli
             connection.request("GET", target)
             sock = connection.sock
             response = connection.getresponse()
+            check_release(path, response)
             if response.status >= 400:
                 raise make_failure(response.status, response.read())
         except (OSError, http.client.HTTPException, AgentUnavailable) as err:
@@ -310,7 +382,7 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     """The answer's body as it is. Raises Failed."""
     content = None if body is None else json.dumps(body).encode()
     headers = {} if body is None else {"Content-Type": "application/json"}
-    is_read = method == "GET" or _READING_POSTS.match(target) is not None
+    is_read = _is_read(method, target)
     manager = get_manager(path)
     answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=is_read)
     if is_read and _replace_unfit_manager(path, manager, answer, data):

@@ -71,9 +71,8 @@ def _show(finding: dict[str, Any], indent: str = "") -> None:
 
 
 def format_finding(finding: dict[str, Any]) -> list[str]:
-    """Agents before 0.5 send no severity."""
-    severity = f"{finding['Severity']}: " if "Severity" in finding else ""
-    lines = [format_headline(finding), f"    {severity}{finding['Means']}", f"    -> {finding['Do']}"]
+    meaning = f"{finding['Severity']}: {finding['Means']}"
+    lines = [format_headline(finding), f"    {meaning}", f"    -> {finding['Do']}"]
     if is_terminal():  # scripts may rely on three lines for each finding
         lines.append(f"    see swarmctl help {finding['Code']}")
     return lines

@@ -29,7 +29,6 @@ POINTERS = {
     "status": "This command shows one node. For services, run swarmctl ps. For problems, run swarmctl doctor",
 }
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
-DEPRECATED = {"story": "history"}
 # A guess must not lead to these commands, which can replace or delete data.
 LOSSY_COMMANDS = frozenset(("restore", "rm", "remove", "prune", "failover", "volume use", "volume accept"))
 EXAMPLES = {
@@ -159,7 +158,7 @@ class CommandParser(argparse.ArgumentParser):
 
     def _check_value(self, action: argparse.Action, value: str) -> None:
         if isinstance(action, argparse._SubParsersAction) and value not in action.choices:
-            names = [name for name in action.choices if name not in DEPRECATED and not self._is_lossy(name)]
+            names = [name for name in action.choices if not self._is_lossy(name)]
             listing = f"{self.prog} {'--help' if ' ' in self.prog else 'help'}"
             advice = f"{self._suggest(value, names)}Run '{listing}' for all commands."
             self.exit(2, f"{self.prog}: error: unknown command {value!r}\n{advice}\n")

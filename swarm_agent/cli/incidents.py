@@ -24,9 +24,9 @@ def fold_findings(findings: Sequence[Json], incidents: Iterable[Json]) -> list[J
 def _describe_alone(finding: Json) -> Json:
     return {
         "Code": finding["Code"],
-        "Severity": finding.get("Severity", ""),  # agents before 0.5 send none
+        "Severity": finding["Severity"],
         "Title": f"{finding['Node']}: {finding['What']}" if finding["Node"] else finding["What"],
-        "Lines": {"Impact": [finding.get("Means", "")], "To do": [finding.get("Do", "")]},
+        "Lines": {"Impact": [finding["Means"]], "To do": [finding["Do"]]},
         "Findings": [],
     }
 

@@ -30,7 +30,6 @@ from swarm_agent.cli.forwarding import ForwardCarrier, SharedCall
 from swarm_agent.cli.tasks import CHUNK, disconnect, find_tasks, open_stream
 from swarm_agent.cli.terminal import print_warning
 from swarm_agent.core.http.multiplexing import PROTOCOL, SUPPORT_HEADER
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.system.sockets import reset_on_close
 
@@ -121,14 +120,7 @@ class ServiceForwarder:
 
     def prepare(self, port: int) -> None:
         """Check that the port may be forwarded, and connect to the manager. Raises Failed."""
-        try:
-            carrier, task_id = self._try_tasks(lambda id_: (self._open_carrier(id_, port), id_))
-        except Failed as err:
-            if err.cause_code == Cause.UNKNOWN_ROUTE:
-                raise Failed(
-                    "this manager cannot forward ports: upgrade the swarm to swarm-agent 0.12"
-                ) from err
-            raise
+        carrier, task_id = self._try_tasks(lambda id_: (self._open_carrier(id_, port), id_))
         self._last = (carrier, task_id) if carrier else None
         self._list_running()  # the carrier has taken the idle SSH session, and a new one is slow
 

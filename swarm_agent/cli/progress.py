@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 from urllib.parse import quote, urlencode
 
@@ -20,7 +20,7 @@ from swarm_agent.cli.watching import (
 )
 from swarm_agent.core.objects.json_types import Json
 
-SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
+SETTLED_S = 5.0  # so long all services must stay as declared before a rebalance has ended
 MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
 LOG_EVERY_S = 5.0
 _SETTLED: Final = ("converged", "rolled back")
@@ -37,8 +37,8 @@ def progress(path: str, names: Sequence[str]) -> list[Json]:
 
 def wait_for_change(
     look: Callable[[str], Json], *, done: str, timeout: float, known: Sequence[str] = ()
-) -> bool:
-    """Show the progress of one change until the swarm has judged it. Return False if the agent is too old for that.
+) -> None:
+    """Show the progress of one change until the swarm has judged it.
 
     ``look``: gets ``Services`` and ``Outcome``, with its argument added to the query. ``done``: printed if the change
     has succeeded and the other services work too. ``known``: warnings that were printed before.
@@ -47,15 +47,12 @@ def wait_for_change(
         Failed: it did not succeed, or took longer than ``timeout`` seconds.
     """
     watcher = _ChangeWatcher(look, done, timeout)
-    if not watcher.response.get("Outcome"):
-        return False
     try:
         watch_and_warn(watcher.see, timeout, watcher.warnings, known)
     except Failed as err:
         if watcher.log and err.code != EXIT_INTERRUPTED:
             print("\n".join(map(escape_controls, watcher.log)), file=sys.stderr)
         raise
-    return True
 
 
 class _ChangeWatcher:
@@ -84,14 +81,14 @@ class _ChangeWatcher:
             self.log = []
         own = [_accept_rollback(one) if goes_well else one for one in services if one["Name"] in names]
         others = [one for one in services if one["Name"] not in names and one["State"] not in _SETTLED]
-        outages = [one["Outage"] for one in own if one.get("Outage")]
+        outages = [one["Outage"] for one in own if one["Outage"]]
         self.warnings[:] = [text for text in list_warnings(own) if text not in outages]
         self.warnings += [f"not part of this change: {step_of(s)}" for s in others]
         if state == "succeeded":
             self.warnings += (
                 f"{s['Name']} has no task: see swarmctl why {s['Name']}"
                 for s in own
-                if s["Reason"] == "no_task" and not s.get("Warnings")  # older agents do not call it unproven
+                if s["Reason"] == "no_task" and not s["Warnings"]
             )
         ended = self._done if state == "succeeded" and self._done and not others else result["Message"]
         if state == "failed":
@@ -112,12 +109,9 @@ class _ChangeWatcher:
         wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or is_last
         # The retry of a service that is not part of the change must not cause a timeout.
         last = "&retries=own" if is_last else ""
-        response = self._look(f"&log=1{last}" if wants_log else "")
-        if not response.get("Outcome"):
-            raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
-        self.response = response
+        self.response = self._look(f"&log=1{last}" if wants_log else "")
         if wants_log:
-            self._logged = response["Outcome"]["TaskID"], elapsed
+            self._logged = self.response["Outcome"]["TaskID"], elapsed
 
 
 def _accept_rollback(service: Json) -> Json:
@@ -147,20 +141,13 @@ def format_log(service: str, log: Json) -> list[str]:
     return [*lines, f"    lines are missing: {log['Error']}"] if log["Error"] else lines
 
 
-def wait_for_services(
-    look: Callable[[], list[Json]],
-    *,
-    done: str,
-    timeout: float,
-    changed: Collection[str] = (),
-    what: str = "update",
-) -> None:
-    """Show the progress of services until all have stayed as declared for a while. Only older agents need this for a change.
+def wait_for_services(look: Callable[[], list[Json]], *, done: str, timeout: float) -> None:
+    """Show the progress of services until all have stayed as declared for a while.
 
-    ``look``: gives it; ``done``: said at the end; ``changed``: services for which a rollback is a failure, while others were rolled back before, or are meant to be.
+    ``look``: gives it; ``done``: printed at the end.
 
     Raises:
-        Failed: an update was paused or rolled back, a job failed, or it took longer than ``timeout`` seconds.
+        Failed: it took longer than ``timeout`` seconds.
     """
     steady_since: float | None = None
     hint = f"all services have converged, but not yet for {SETTLED_S:g} s"
@@ -168,27 +155,20 @@ def wait_for_services(
 
     def see(elapsed: float) -> Sight:
         nonlocal steady_since, hint
-        services = [one if one["Name"] in changed else _accept_rollback(one) for one in look()]
+        services = look()
         warnings[:] = list_warnings(services)
         waiting = [service for service in services if service["State"] != "converged"]
         hint = describe_delay(waiting) if waiting else hint  # a crashing service converges now and then
         steady_since = None if waiting else elapsed if steady_since is None else steady_since
-        ended, code = outcome(services, what)
-        if steady_since is not None and elapsed - steady_since >= SETTLED_S:
-            ended = done
-        return Sight(
-            rows_of(services, elapsed),
-            {service["Name"]: step_of(service) for service in services},
-            hint,
-            ended,
-            code,
-        )
+        is_settled = steady_since is not None and elapsed - steady_since >= SETTLED_S
+        steps = {service["Name"]: step_of(service) for service in services}
+        return Sight(rows_of(services, elapsed), steps, hint, done if is_settled else "")
 
     watch_and_warn(see, timeout, warnings)
 
 
 def list_warnings(services: list[Json]) -> list[str]:
-    return [warning for service in services for warning in service.get("Warnings", ())]
+    return [warning for service in services for warning in service["Warnings"]]
 
 
 def watch_and_warn(
@@ -203,28 +183,12 @@ def watch_and_warn(
                 print(f"warning: {warning}", file=sys.stderr)
 
 
-def outcome(services: list[Json], what: str) -> tuple[str, int]:
-    """Which services will not get any further, in one sentence, and the exit code; "" and 0 while there is hope."""
-    ended = [service for service in services if service["State"] in ("paused", "rolled back", "failed")]
-    if not ended or any(service["State"] in MOVING for service in services):
-        return "", 0
-    ended.sort(key=lambda service: not service.get("Job"))  # other services may have failed because of it
-    if (job := ended[0]).get("Job") and job["State"] == "failed":
-        return (
-            f"job {job['Name']} failed: {job['Message']}; see swarmctl why {job['Name']},"
-            f" and run it again with swarmctl run {job['Name']}"
-        ), EXIT_FAILED
-    names = ", ".join(service["Name"] for service in ended)
-    code = EXIT_ROLLED_BACK if all(service["State"] == "rolled back" for service in ended) else EXIT_FAILED
-    return f"the {what} of {names} failed: see swarmctl why {ended[0]['Name']}", code
-
-
 def describe_delay(waiting: list[Json]) -> str:
     """Name the most likely cause: a service with an error first, one that waits for another service last."""
 
     def rank(service: Json) -> tuple[bool, bool]:
         has_error = service["State"] not in MOVING or any(task["Why"] for task in service["Tasks"])
-        return bool(service.get("WaitsFor")), not has_error
+        return bool(service["WaitsFor"]), not has_error
 
     first, *others = (service["Name"] for service in sorted(waiting, key=rank))
     also = f" (also waiting for {', '.join(others)})" if others else ""
@@ -233,7 +197,7 @@ def describe_delay(waiting: list[Json]) -> str:
 
 def summarize(service: Json) -> tuple[str, int, int]:
     """The state, and how many of how many tasks run; for a job, how many have completed."""
-    state, job = service["State"], service.get("Job")
+    state, job = service["State"], service["Job"]
     if not job:
         if state == "converged" and service["Wanted"] and not service["Running"]:  # all its tasks completed
             return "completed", service["Wanted"], service["Wanted"]
@@ -245,14 +209,14 @@ def summarize(service: Json) -> tuple[str, int, int]:
 
 def step_of(service: Json) -> str:
     state, done, total = summarize(service)
-    message = service["Message"] or service.get("WaitsFor")
+    message = service["Message"] or service["WaitsFor"]
     return f"{service['Name']}  {state}  {done}/{total}{count_old(service)}" + (
         f": {message}" if message else ""
     )
 
 
 def count_old(service: Json) -> str:
-    count = service.get("Outdated", 0)
+    count = service["Outdated"]
     return f" ({count} old task{' still runs' if count == 1 else 's still run'})" if count else ""
 
 
@@ -285,7 +249,7 @@ def _pace(service: Json, elapsed: float) -> str:
 def _tasks(service: Json) -> Iterator[ProgressRow]:
     if service["Message"] and service["State"] not in MOVING:
         yield ProgressRow(f"  {service['Message']}", "red")
-    if service.get("WaitsFor"):
+    if service["WaitsFor"]:
         yield ProgressRow(f"  {service['WaitsFor']}")
     width = max((len(task["Node"]) for task in service["Tasks"]), default=0)
     for task in service["Tasks"]:
@@ -313,9 +277,7 @@ def told(answer: Json) -> list[str]:
 
 
 def _describe_moves(answer: Json) -> list[str]:
-    return [
-        f"  volume {name}  is moving" for name in answer.get("MovingVolumes", ())
-    ]  # released agents: none
+    return [f"  volume {name}  is moving" for name in answer["MovingVolumes"]]
 
 
 def wait_until_empty(path: str, node: str, timeout: float) -> None:
@@ -354,7 +316,7 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
             f"run docker node update --availability drain {name}"
         )
         return Sight(rows, steps, ended=said, code=EXIT_FAILED)
-    if not left and answer.get("MovingVolumes"):
+    if not left and answer["MovingVolumes"]:
         return Sight(rows, steps, "its volumes are still moving: see swarmctl volume ls")
     if not left:
         return Sight(rows, steps, ended=f"{name} is empty")

@@ -33,12 +33,7 @@ def set_version(path: str, arguments: argparse.Namespace) -> None:
 def _build_spec(path: str, name: str) -> dict[str, Any]:
     """Return a new object's spec. A name that is reserved to a restricted stack needs that stack's label."""
     stack, underscore, _ = name.partition("_")
-    try:
-        policies = call(path, "GET", "/swarm-agent/policies") if underscore else ()
-    except Failed as err:
-        if err.status != HTTPStatus.NOT_FOUND:  # an agent that has no policies
-            raise
-        policies = ()
+    policies = call(path, "GET", "/swarm-agent/policies") if underscore else ()
     is_reserved = any(policy["Stack"] == stack for policy in policies)
     return {"Name": name, "Labels": {_STACK_LABEL: stack}} if is_reserved else {"Name": name}
 

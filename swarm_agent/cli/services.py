@@ -238,11 +238,10 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
 
         def look(more: str) -> Json:
             (service,) = call(path, "GET", f"/swarm-agent/progress?{query}{more}")
-            return {"Services": [service], "Outcome": service.get("Outcome")}
+            return {"Services": [service], "Outcome": service["Outcome"]}
 
         done = f"{arguments.service} is at revision {arguments.to}"
-        if not wait_for_change(look, done=done, timeout=timeout):
-            wait_for_services(lambda: look("")["Services"], done=done, timeout=timeout, what="rollback")
+        wait_for_change(look, done=done, timeout=timeout)
 
 
 def pause(path: str, arguments: argparse.Namespace) -> None:
@@ -270,7 +269,7 @@ def run_job(path: str, arguments: argparse.Namespace) -> None:
     """Run a job again now."""
     target = f"/swarm-agent/services/{quote(arguments.service, safe='')}/run"
     started = call(path, "POST", f"{target}?force=1" if arguments.force else target)
-    for warning in started["Warnings"] if started else ():  # released agents send no body
+    for warning in started["Warnings"]:
         print(f"warning: {escape_controls(warning)}", file=sys.stderr)
     print(f"{arguments.service} runs again")
 
@@ -352,13 +351,7 @@ def register(commands: Any) -> None:
     )
     command.add_argument("node", metavar="NODE", help="id or host name of the node")
     _json_or_wait(command)
-    command = add_command(
-        commands,
-        "history",
-        "show the task history of a slot",
-        history,
-        alias="story",
-    )
+    command = add_command(commands, "history", "show the task history of a slot", history)
     command.add_argument("task", metavar="TASK", help="a slot, such as web.2, or the id of any of its tasks")
     _json(command)
     command = add_command(commands, "revisions", "list a service's revisions", revisions)

@@ -12,7 +12,6 @@ from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.terminal import is_terminal, print_table
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.limits import USAGE_HISTORIES
 from swarm_agent.core.objects.units import format_bytes, format_cores, format_rate
@@ -27,12 +26,7 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
     by_task = arguments.tasks or arguments.service or arguments.node
     kind = "Nodes" if arguments.nodes else "Tasks" if by_task else "Services"
     query = urlencode({"service": arguments.service, "node": arguments.node, "tasks": int(arguments.tasks)})
-    try:
-        rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
-    except Failed as err:
-        if err.cause_code == Cause.UNKNOWN_ROUTE:
-            raise Failed("this manager's release does not report resource usage: upgrade it") from err
-        raise
+    rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
     key = "Cpu" if arguments.sort == "cpu" else "Memory"
     if arguments.sort != "name":  # the response's own order
         rows.sort(key=lambda row: -(row[key] or 0))

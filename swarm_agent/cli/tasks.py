@@ -399,7 +399,7 @@ class _LogNotes:
 
     def __init__(self, notes_start: bool) -> None:
         self._notes_start = notes_start
-        self._gaps: list[str] | None = None  # None: an older agent, whose first line may be of any age
+        self._gaps: list[str] | None = None  # None: the log of one task, which is not merged
         self._is_shown = False
 
     def read_header(self, response: http.client.HTTPResponse) -> None:

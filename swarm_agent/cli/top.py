@@ -96,12 +96,7 @@ def _list_rows(facts: dict[str, Any], view: TopView) -> list[tuple[str, Row]]:
     else:
         head = ("SERVICE", "STATE", "TASKS", *usage, "IMAGE", "PORTS", "MESSAGE")
         for one in facts["Services"]:
-            older = {
-                "State": one.get("Summary") or one["Word"],
-                "Done": one["Running"],
-                "Total": one["Wanted"],
-            }
-            shown = one.get("Status") or older
+            shown = one["Status"]
             status = one["Name"], shown["State"], f"{shown['Done']}/{shown['Total']}"
             found.append(build(one, status, (one["Image"], one["Ports"], one.get("Cause") or one["Why"])))
     found.sort(key=lambda pair: _rank_state(pair[1][head.index("STATE")].partition(",")[0]))

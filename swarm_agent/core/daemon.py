@@ -18,7 +18,7 @@ from swarm_agent.core.api.access import TcpAccess
 from swarm_agent.core.api.api_socket import ApiSocket
 from swarm_agent.core.api.backend import RemoteManager
 from swarm_agent.core.api.cluster_events import ClusterEvents
-from swarm_agent.core.api.router import Api
+from swarm_agent.core.api.router import HEADERS, Api
 from swarm_agent.core.ca.ca import Source
 from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.environment import Environment
@@ -88,7 +88,7 @@ class Daemon:
         self._events_of: Store | None = None
         self._shutdown_lock, self._has_stopped_tasks = asyncio.Lock(), False
         self.api = Api(self)
-        self.server = HttpServer(self.api.handle, StreamLedger(config.socket))
+        self.server = HttpServer(self.api.handle, StreamLedger(config.socket), HEADERS)
         self._socket = ApiSocket(config.socket, config.engine_socket, Path(config.state_dir) / "net")
         client_ca = extensions.api.client_ca(self) if extensions.api.client_ca else None
         self._tcp = TcpAccess(self.server, Path(config.api_tls_dir), client_ca)

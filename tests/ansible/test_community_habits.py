@@ -41,7 +41,7 @@ def list_secrets(swarm):
                 "replicas": "2",
                 "publish": [{"published_port": "80", "target_port": "80"}],
                 "placement": {"constraints": "node.role==manager"},
-                "restart_policy": "any",
+                "restart_config": {"condition": "any"},
                 "logging": {},
                 "limits": {"cpus": "0.5", "memory": "50M"},
             },
@@ -59,6 +59,8 @@ def test_task_works_and_is_idempotent(swarm, module, options):
     [
         ("swarm_service", "docker_host", "tcp://manager.invalid:2376", "context"),
         ("swarm_service", "limit_memory", "1G", "limits.memory"),
+        ("swarm_service", "restart_policy", "any", "restart_config.condition"),
+        ("swarm_service", "constraints", ["node.role==manager"], "placement.constraints"),
         ("swarm_secret", "tls", True, "context"),
         ("swarm_network", "connected", ["db"], "attachable"),
         ("swarm_network", "scope", "local", "docker_network"),

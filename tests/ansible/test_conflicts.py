@@ -1,4 +1,4 @@
-"""A refusal has typed conflicts, and the fallback for older agents reads the same from its message."""
+"""A refusal has typed conflicts."""
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _conflicts, _stack
@@ -60,7 +60,12 @@ def test_refusals_name_their_conflicts():
         with pytest.raises(ApiError) as refusal:
             send("plan", {"new": {"image": "web:1", **service}}, **more)
         assert [tuple(one.values()) for one in refusal.value.conflicts] == [expected], refusal.value
-        assert _conflicts.list_conflicts(ApiError(str(refusal.value))) == [expected]
+        assert _conflicts.list_conflicts(refusal.value) == [expected]
+
+
+def test_missing_backup_secret_is_read_from_the_message_of_the_previous_release():
+    error = ApiError("service db: labels swarm-agent.volume.*: secret not found: restic")
+    assert _conflicts.list_missing(error) == [("secret", "restic")]
 
 
 def test_plan_has_the_conflicts_of_its_warnings():

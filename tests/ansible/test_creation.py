@@ -124,6 +124,7 @@ def test_join_of_a_manager_succeeds_only_if_the_swarm_lists_it_as_one(listed, mo
         return {"/info": {"Swarm": swarm}, "/nodes/id": {"Status": {"State": "ready"}, **listed}}.get(path)
 
     monkeypatch.setattr(Client, "call", call)
+    monkeypatch.setattr(f"{Client.__module__}.require_release", lambda _client: None)
     options = {"remote_addrs": ["192.0.2.1"], "join_token": "SWMTKN-1", "wait_timeout": 0}
     result = run_module(capsys, "/unused", "swarm_member", **options)
     assert (result.get("manager"), result.get("failed")) == ((True, None) if listed else (None, True))

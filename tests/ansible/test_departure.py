@@ -6,7 +6,6 @@ from unittest import mock
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.action import swarm_departure as action
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
 from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_plan import changes_standbys
 
@@ -155,12 +154,6 @@ def test_rescue_that_keeps_failing_leaves_a_reset_to_its_own_checks(site, depart
     assert "no space left" in plugin._display.warning.call_args.args[0]
     assert not depart("cancel")["changed"]
     site.refuse()
-
-
-def test_older_swarm_is_refused_with_the_advice_to_upgrade(depart, monkeypatch):
-    monkeypatch.setattr(_client, "require_manager", lambda _client: {"Swarm": {"FeatureLevel": 11}})
-    assert "run the playbook swarm.cluster.upgrade" in depart("inspect")["msg"]
-    assert depart("rescue")["removed"] == []
 
 
 @pytest.mark.parametrize(

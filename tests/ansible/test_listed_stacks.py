@@ -1,7 +1,6 @@
 """A listed stack is one deployment, which also removes the services that it no longer declares."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents
 
 from swarm_agent.core.objects import features
 from tests.ansible import test_outcomes, test_workloads
@@ -41,13 +40,6 @@ def test_foreign_service_of_the_stack_stays(swarm, lists):
     swarm.deploy({"foreign": "web:1"})
     lists.converge(**declare("new"))
     assert lists.list_names("services") == ["shop_db", "shop_foreign", "shop_new"]
-
-
-def test_rename_on_an_older_swarm_removes_the_service_first(lists, monkeypatch):
-    monkeypatch.setattr(_older_agents, "is_current", lambda _client: False)
-    lists.converge(**declare("old"))
-    assert lists.run(**declare("new")).get("msg") is None
-    assert lists.list_names("services") == ["shop_db", "shop_new"]
 
 
 @pytest.mark.parametrize("deploy", [{}, {"mode": "global"}], ids=["replicated", "global"])

@@ -8,8 +8,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from swarm_agent.cli.client import Failed
-from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.volumes import replacement
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.diagnostics.findings.incidents import list_incidents
@@ -26,12 +24,9 @@ APART = {"db": service("files:/u", **HEALTHY), "redis": service("cache:/c")}
 NO_CACHE = {"target": "offsite", "volumes": {"cache": False}}
 
 
-@pytest.fixture(
-    params=[None, pytest.param(12, marks=pytest.mark.part("unit-long"))], ids=["leader-plans", "client-plans"]
-)
-def deploy(swarm, tmp_path, request):
+@pytest.fixture
+def deploy(swarm, tmp_path):
     async def start(services, backup):
-        swarm.cluster.feature_level = request.param
         site = Site(swarm.cluster, tmp_path)
         await site.start(3)
         await site.deploy(services, backup)
@@ -64,7 +59,6 @@ def answer(monkeypatch, reply):
     monkeypatch.setattr("builtins.input", lambda _question: reply())
 
 
-@pytest.mark.parametrize("deploy", [None, 12], indirect=True)
 def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl):
     site = deploy({**APART, "web": service(f"{EXPORTS}:/e", **HEALTHY)})
     assert (swarmctl("restore", "--lost")[0], swarmctl.stdout) == (
@@ -101,7 +95,6 @@ def test_restore_keeps_healthy_data_while_a_node_is_lost(swarm, deploy, swarmctl
     assert (f"the healthy data of {FILES} is not replaced" in output) == (not options)
 
 
-@pytest.mark.parametrize("deploy", [None, 12], indirect=True)
 def test_module_restores_only_what_is_lost_and_warns_if_it_replaces_more(swarm, deploy):
     site = deploy()
     lose_cache(swarm, site)
@@ -231,21 +224,6 @@ def test_doctor_gives_each_restore_once_on_a_terminal(swarm, deploy):
     assert sorted(key for one in incidents for key in one.findings) == sorted(one.key for one in own)
     text = " ".join(row for one in incidents for row in one.lines["To do"])
     assert [text.count(f"volume restore {name}") for name in (CACHE, FILES)] == [1, 1]
-
-
-def test_restore_works_with_an_agent_that_lacks_the_routes(swarm, deploy, swarmctl, monkeypatch):
-    site, call = deploy(), backups.call
-
-    def call_released(socket, method, path, body=None):
-        if "/restore-" in path:
-            failure = Failed("page not found")
-            failure.status, failure.cause_code = 404, "unknown_route"
-            raise failure
-        return call(socket, method, path, body)
-
-    monkeypatch.setattr(backups, "call", call_released)
-    code, output = swarmctl("restore")
-    assert (code, list_restored(site), "prune" in output) == (0, [CACHE, FILES], False)
 
 
 def test_advice_for_a_shared_volume_names_no_stack(swarm, deploy):

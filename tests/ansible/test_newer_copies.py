@@ -6,7 +6,6 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils._former_nodes import list_held_volumes
 
 from swarm_agent.cli.volumes import backups as volume_backups
-from swarm_agent.cli.volumes import lost_volumes
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
@@ -80,12 +79,9 @@ class Story:
         return "after the backup" in self.site.storages[host].read(name)
 
 
-@pytest.fixture(
-    params=[None, pytest.param(12, marks=pytest.mark.part("unit-long"))], ids=["leader-plans", "client-plans"]
-)
-def begin(swarm, swarmctl, tmp_path, request):
+@pytest.fixture
+def begin(swarm, swarmctl, tmp_path):
     async def start(backup):
-        swarm.cluster.feature_level = request.param
         story = Story(swarm, swarmctl, Site(swarm.cluster, tmp_path))
         await story.start(backup)
         return story
@@ -241,19 +237,6 @@ def test_module_refuses_an_unrecorded_copy_and_warns_of_a_kept_one(begin, swarm)
     result = swarm.run("swarm_volume_restore", name=FILES, force=True, replace=True, check=True)
     assert (result["volumes"], len(result["warnings"])) == ([FILES], 1)
     assert story.follow(message)[0] == 0
-    assert story.has_later_writes(FILES)
-
-
-@slow
-def test_copy_is_named_with_a_released_agent(begin):
-    story = begin()
-    story.rejoin()
-    story.lose_owner()
-    volume = story.run(story.cluster.api("GET", f"/swarm-agent/volumes/{FILES}"))
-    del volume["NewerCopy"]
-    text = lost_volumes.describe_newer_copy(volume, {story.cluster["w1"].node_id})
-    assert text.endswith(f"swarmctl volume use {FILES} w1")
-    story.run(story.cluster.api("POST", f"/swarm-agent/volumes/{FILES}/use", {"Node": "w1"}))
     assert story.has_later_writes(FILES)
 
 

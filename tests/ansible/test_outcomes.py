@@ -8,12 +8,10 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
-    _converge,
-    _older_agents,
-    _service_module,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
+from swarm_agent.core.objects.features import is_upgraded
 from tests.lib.ansible_modules import run_module
 from tests.lib.fake_engine import Program
 from tests.lib.sim_cluster import simulation
@@ -30,19 +28,13 @@ class Swarm:
     def __init__(self, sim, run):
         self.sim, self.cluster, self.run = sim, sim.cluster, run
         self.meanwhile = None
-        self.is_old = False
 
     def exchange(self, method, url, data, _headers):
         path, _, query = url.partition("?")
-        if self.is_old and (path == "/swarm-agent/progress" or ("dry-run" in path and path.endswith("/run"))):
-            status, body = 404, {"message": "page not found"}
-        else:
-            try:
-                status, body = 200, self.sim.run(self.cluster.api(method, path, data, query))
-            except ApiError as error:
-                status, body = error.status, {"message": str(error)} if self.is_old else error.body
-        if self.is_old and isinstance(body, dict):
-            body = {key: value for key, value in body.items() if key not in ("Change", "Iteration")}
+        try:
+            status, body = 200, self.sim.run(self.cluster.api(method, path, data, query))
+        except ApiError as error:
+            status, body = error.status, error.body
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         return SimpleNamespace(status=status, getheader=lambda _name: None), data
 
@@ -75,14 +67,14 @@ def swarm(monkeypatch, capsys, tmp_path):
         sim.run(sim.cluster.start(1, 0))
         engine = sim.cluster["m1"].engine
         engine.registry = {**engine.registry, **RELEASES, "fails:1": Program(runs_s=1.0, exit_code=3)}
-        sim.run(sim.cluster.until("level 8", lambda: "" if sim.cluster.store.feature_level >= 8 else "lower"))
+        sim.run(
+            sim.cluster.until(
+                "level", lambda: "" if is_upgraded(sim.cluster.store.feature_level) else "lower"
+            )
+        )
         clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         monkeypatch.setattr(_change, "time", clock)
-        monkeypatch.setattr(_older_agents, "time", clock)
-        monkeypatch.setattr(_service_module, "time", clock)
-        wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
-        monkeypatch.setattr(_converge, "wait", wait)
         yield found
 
 
@@ -189,16 +181,14 @@ def test_strict_refuses_a_network_change_that_would_not_be_applied(swarm):
 
 
 @pytest.mark.parametrize(
-    ("is_old", "other", "cause"),
+    ("other", "cause"),
     [
-        (False, lambda c: c.set_image("web", "web:1"), "was superseded by revision"),
-        (False, lambda c: c.scale("web", 1), "superseded by another update of Mode.Replicated.Replicas"),
-        (False, lambda c: c.remove("web"), "superseded by the removal of the service"),
-        (True, lambda c: c.set_image("web", "web:1"), "another update of TaskTemplate.ContainerSpec.Image"),
+        (lambda c: c.set_image("web", "web:1"), "was superseded by revision"),
+        (lambda c: c.scale("web", 1), "superseded by another update of Mode.Replicated.Replicas"),
+        (lambda c: c.remove("web"), "superseded by the removal of the service"),
     ],
 )
-def test_superseded_update_of_a_service_fails(swarm, is_old, other, cause):
-    swarm.is_old = is_old
+def test_superseded_update_of_a_service_fails(swarm, other, cause):
     assert swarm.declare("web:1")["state_text"] == "1 of 1 tasks run"
     swarm.meanwhile = lambda: other(swarm.cluster)
     result = swarm.declare("web:2", replicas=2)
@@ -210,8 +200,13 @@ def test_rollback_fails_only_the_run_that_caused_it(swarm, monkeypatch, delay_s)
     """``delay_s``: between the update and the module's next request."""
     options = {"update_config": {"failure_action": "rollback"}}
     swarm.declare("web:1", **options)
-    find = _change.find_revision
-    monkeypatch.setattr(_change, "find_revision", lambda *given: swarm.sleep(delay_s) or find(*given))
+    fetch = _change.fetch_progress
+
+    def fetch_late(*given, **query):
+        swarm.sleep(0 if query else delay_s)
+        return fetch(*given, **query)
+
+    monkeypatch.setattr(_change, "fetch_progress", fetch_late)
     assert "rolled back" in swarm.declare("crashes:1", **options)["msg"]
     assert swarm.declare("web:1", **options)["state_text"] == "1 of 1 tasks run"
     assert swarm.declare("web:1", replicas=2, **options)["state_text"] == "2 of 2 tasks run"
@@ -225,9 +220,7 @@ def test_count_names_completed_tasks_and_no_surplus(swarm):
 
 
 @pytest.mark.parametrize("labels", [{}, {"swarm-agent.schedule": "0 0 1 1 *"}])
-@pytest.mark.parametrize("is_old", [False, True])
-def test_job_reports_on_its_own_run(swarm, labels, is_old):
-    swarm.is_old = is_old
+def test_job_reports_on_its_own_run(swarm, labels):
     assert not swarm.declare("brief:1", labels=labels, **JOB).get("failed")
     assert swarm.run("swarm_job", name="job")["state_text"] == "1 of 1 tasks are complete"
     swarm.meanwhile = lambda: swarm.cluster.api("POST", "/swarm-agent/services/job/run", query="force=1")
@@ -259,9 +252,6 @@ def test_failed_run_of_a_scheduled_job_has_the_managers_cause_and_a_log(swarm):
 
 
 def test_check_mode_predicts_the_refusal_of_an_overlap(swarm):
-    swarm.sim.run(
-        swarm.cluster.until("level 10", lambda: "" if swarm.cluster.store.feature_level >= 10 else "lower")
-    )
     swarm.declare("web:1", labels={"swarm-agent.schedule": "@manual"}, **JOB)
     assert swarm.run("swarm_job", name="job", check=True) == {"changed": True, "warnings": []}
     swarm.run("swarm_job", name="job", wait=False)
@@ -270,8 +260,30 @@ def test_check_mode_predicts_the_refusal_of_an_overlap(swarm):
     assert "overlap is forbid" in swarm.run("swarm_job", name="job", check=True)["msg"]
     assert "stops the active run" in swarm.run("swarm_job", name="job", check=True, force=True)["warnings"][0]
     assert list(swarm.cluster.store.services.all()) == [before]
-    swarm.is_old = True
-    assert swarm.run("swarm_job", name="job", check=True)["changed"]
+
+
+def test_run_that_has_completed_before_the_next_one_succeeds(swarm):
+    async def run_again():
+        await asyncio.sleep(20)
+        await swarm.cluster.api("POST", "/swarm-agent/services/job/run")
+
+    swarm.declare("brief:1", **JOB)
+    swarm.meanwhile = run_again
+    assert swarm.run("swarm_job", name="job")["state_text"] == "1 of 1 tasks are complete"
+
+
+def test_info_leaves_out_a_service_that_is_removed_meanwhile(swarm, monkeypatch):
+    for name in ("db", "web"):
+        swarm.declare("web:1", name=name, wait=False)
+    exchange = swarm.exchange
+
+    def remove_first(method, url, *rest):
+        if "%2C" in url:
+            swarm.sim.run(swarm.cluster.remove("db"))
+        return exchange(method, url, *rest)
+
+    monkeypatch.setattr(swarm, "exchange", remove_first)
+    assert [one["service"]["Spec"]["Name"] for one in swarm.run("swarm_service_info")["services"]] == ["web"]
 
 
 def inspect(swarm):
@@ -299,18 +311,9 @@ def test_service_with_a_paused_update_is_serving(swarm):
         True,
         "1 of 1 tasks run",
     ]
-    swarm.is_old = True
-    assert inspect(swarm)["serving"]
-    swarm.is_old = False
     assert swarm.declare("crashes:1", **settings)["failed"]
     swarm.sleep(10)
     assert [inspect(swarm)[key] for key in ("converged", "serving")] == [False, True]
-
-
-def test_older_agent_is_judged_by_its_services(swarm):
-    swarm.is_old = True
-    assert swarm.deploy({"web": "web:1"})["services"][0]["State"] == "converged"
-    assert "the stack cannot converge: shop_web is paused" in swarm.deploy({"web": "crashes:1"})["msg"]
 
 
 @pytest.mark.parametrize(("state", "is_shown"), [("rolled back", True), ("superseded", False)])

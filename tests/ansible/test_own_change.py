@@ -9,7 +9,7 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_containers
 
 from tests.lib.ansible_modules import run_module
 
-INFO = {"Swarm": {"LocalNodeState": "active", "ControlAvailable": True, "NodeID": "n1"}}
+INFO = {"Swarm": {"LocalNodeState": "active", "ControlAvailable": True, "NodeID": "n1", "FeatureLevel": 15}}
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def run(monkeypatch, capsys, tmp_path):
     """``responses``: for each request, its responses in order; the last one is repeated."""
 
     def run(module, responses, **options):
-        responses = {"GET /info": [INFO], **responses}
+        responses = {"GET /info": [INFO], "GET /swarm-agent/volumes": [[]], **responses}
 
         def respond(_client, method, path, *_):
             queue = responses[f"{method} {path}"]

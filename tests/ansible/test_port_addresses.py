@@ -5,7 +5,7 @@ import functools
 import pytest
 
 from tests.ansible.in_process import Modules
-from tests.unit.core.api.backend_double import play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_private_ports import LOCAL, MIXED, SERVED, build_file, list_served
 
 PUBLIC = {"published_port": 81, "target_port": 80}
@@ -49,7 +49,6 @@ def test_private_port_opens_only_with_a_host_ip_for_all_addresses(tmp_path, caps
 @pytest.mark.parametrize(
     ("publish", "error"),
     [
-        ([PRIVATE], "needs feature level 11"),
         ([PRIVATE | {"host_ip": "localhost"}], "publish[0].host_ip"),
         ([PRIVATE | {"host_ip": ""}], "publish[0].host_ip"),
         ([PUBLIC, PUBLIC | {"host_ip": "::1"}], "each have a host_ip"),
@@ -58,7 +57,6 @@ def test_private_port_opens_only_with_a_host_ip_for_all_addresses(tmp_path, caps
 def test_refused_address_leaves_the_service_in_place(tmp_path, capsys, publish, error):
     async def scenario(home):
         store = home.backend.store
-        home.backend.put(replace(store.cluster, feature_level=10))
         run = functools.partial(Modules(home, capsys).run, "swarm_service", image="a", **COMMON)
         await run()
         assert error in (await run(publish=publish, mode="global", recreate=True))["msg"]

@@ -1,9 +1,6 @@
 """After the cause of a failure is repaired, the same task converges, in a simulated swarm."""
 
-import json
-
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents
 
 from swarm_agent.core.objects.enums import TaskState
 from tests.ansible import test_outcomes
@@ -109,21 +106,6 @@ def test_recovery_continues_over_short_runs(swarm, module, program):
         assert ("exit (4)" in result["msg"], list_running(swarm).count("web:1")) == (True, healthy)
     else:
         assert (result.get("msg"), list_running(swarm)) == (None, ["app:2"] * 3)
-
-
-@each_module
-def test_module_retries_by_itself_on_an_older_swarm(swarm, module, monkeypatch):
-    exchange = swarm.exchange
-
-    def drop_retry(method, url, data, headers):
-        if url.endswith("/deploy"):
-            data = json.dumps(json.loads(data) | {"Retry": False}).encode()
-        return exchange(method, url, data, headers)
-
-    monkeypatch.setattr(swarm, "exchange", drop_retry)
-    monkeypatch.setattr(_older_agents, "is_current", lambda _client: False)
-    test_recovery_continues_over_short_runs(swarm, module, Program())
-    assert not any(one.retried_at for one in swarm.cluster.store.services.all())
 
 
 @each_module

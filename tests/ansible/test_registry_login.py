@@ -6,7 +6,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _registry_login
+from ansible_collections.swarm.cluster.plugins.module_utils import _registry_login
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 from swarm_agent.core.objects.errors import InvalidSpec
@@ -97,17 +97,6 @@ def test_invalid_option_is_rejected_by_name(with_module, options, path):
     async def story(home, run):
         result = await run(**options)
         assert (result["failed"], result["path"], home.engine.calls) == (True, path, [])
-
-    with_module(story)
-
-
-def test_manager_without_dry_runs_stores_the_login_with_a_warning(with_module, monkeypatch):
-    async def story(home, run):
-        await run()
-        monkeypatch.setattr(_client, "DRY_RUN", "/swarm-agent/unknown")
-        result = await run(password="hush-2")
-        assert (result["changed"], "too old" in result["warnings"][0]) == (True, True)
-        assert [one.password for one in home.backend.store.logins.all()] == ["hush-2"]
 
     with_module(story)
 

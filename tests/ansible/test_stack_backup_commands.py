@@ -10,7 +10,7 @@ from swarm_agent.cli.client import Failed
 from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.stacks.changes import print_backups
 from swarm_agent.cli.volumes import backups as volume_backups
-from swarm_agent.cli.volumes import operations, restarts
+from swarm_agent.cli.volumes import operations, replacement, restarts
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
@@ -52,7 +52,7 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
         run.stdout, stderr = capsys.readouterr()
         return code, run.stdout + stderr
 
-    for module in (backups, volume_backups, operations):
+    for module in (backups, volume_backups, operations, replacement):
         monkeypatch.setattr(module, "call", call)
     monkeypatch.setattr(operations, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
     monkeypatch.setattr(restarts, "wait_for_services", lambda *_: None)

@@ -1,15 +1,7 @@
 """What swarmctl and the modules print about ``x-swarm-standbys``."""
 
-import base64
-import json
-
-import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
-from swarm_agent.cli.client import Failed
-from swarm_agent.cli.stacks import older_agents
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, NO_STANDBY
 from tests.ansible.test_credentials import Modules
@@ -83,17 +75,3 @@ def test_modules_report_the_standbys_and_check_mode_accepts_missing_hosts(run, c
         assert "not protected yet" in str(result["warnings"])
 
     run(story)
-
-
-@pytest.mark.parametrize(("client", "error"), [(older_agents, Failed), (_older_agents, Invalid)])
-def test_clients_refuse_the_line_that_an_older_agent_has_ignored(client, error):
-    def check(answer, data):
-        client.check_standbys(answer, [None, base64.b64encode(data).decode()])
-
-    line = "x-swarm-standbys: 1\n"
-    mapping = json.dumps({"services": {}, "x-swarm-standbys": 1})
-    for data in (f"name: a\n{line}".encode(), line.encode("utf-16"), mapping.encode()):
-        check({"Standbys": 1}, data)
-        with pytest.raises(error, match=r"needs swarm-agent 0\.10\.0"):
-            check({}, data)
-    check({}, f"# {line}".encode())

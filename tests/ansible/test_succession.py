@@ -1,7 +1,7 @@
-"""Services of the lists take each other's place as the leader plans it, and safely on older swarms too."""
+"""Services of the lists take each other's place as the leader plans it."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _kept_volumes, _older_agents
+from ansible_collections.swarm.cluster.plugins.module_utils import _kept_volumes
 
 from swarm_agent.core.objects import features, kept_volumes
 from tests.ansible import test_outcomes, test_workloads
@@ -11,7 +11,6 @@ from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
 
 swarm, lists = test_outcomes.swarm, test_workloads.lists
-also_older = pytest.mark.parametrize("level", ["current", "older"], indirect=True)
 
 OTHER_PORT = {"published_port": 8081, "target_port": 80}
 RECOMMENDED = {"swarm-agent.defaults": "recommended"}
@@ -19,25 +18,15 @@ PLAN = "/swarm-agent/services/plan"
 
 
 @pytest.fixture(autouse=True)
-def level(request, swarm, monkeypatch):
+def level(swarm):
     store, engine = swarm.cluster.store, swarm.cluster["m1"].engine
     swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.latest())))
     engine.registry["slow:1"] = Program(stop_s=8.0)
     engine.registry["db:1"] = Program(config={"Volumes": {"/uploads": {}}})
-    if getattr(request, "param", "") == "older":
-        monkeypatch.setattr(_older_agents, "is_current", lambda _client: False)
 
 
 def bind(source):
     return [{"type": "bind", "source": source, "target": source}]
-
-
-def name_volume(name, **mode):
-    """Return the mount that a leader before 0.13.0 has added to the spec."""
-    if _older_agents.is_current.__name__ == "is_current":
-        return {}
-    source = kept_volumes.build_name(name, "/uploads", **mode)
-    return {"mounts": [{"type": "volume", "source": source, "target": "/uploads"}]}
 
 
 def watch_running(swarm, monkeypatch):
@@ -53,7 +42,6 @@ def watch_running(swarm, monkeypatch):
     return seen
 
 
-@also_older
 @pytest.mark.parametrize("path", ["/etc/localtime", "/var/run/docker.sock"])
 def test_path_of_the_system_is_no_data(lists, path):
     lists.converge(services=[service("old", mounts=bind(path))])
@@ -70,7 +58,6 @@ def test_path_of_the_system_is_no_data_in_a_stack(swarm):
         assert swarm.deploy({}, compose=[{"services": services}], detach=True).get("msg") is None
 
 
-@also_older
 @pytest.mark.parametrize("names", [["new"], ["new", "worker"]])
 def test_successors_never_write_beside_their_predecessor(swarm, lists, monkeypatch, names):
     lists.converge(services=[service("old", "slow:1", mounts=bind("/srv/data"))])
@@ -81,20 +68,18 @@ def test_successors_never_write_beside_their_predecessor(swarm, lists, monkeypat
     assert {one for one in seen if "old" in one} == {frozenset(["old"])}
 
 
-@also_older
 def test_rename_needs_the_kept_volume(lists):
-    lists.converge(services=[service("old", "db:1", labels=RECOMMENDED, **name_volume("old"))])
-    new = service("new", "db:1", labels=RECOMMENDED, **name_volume("new"))
+    lists.converge(services=[service("old", "db:1", labels=RECOMMENDED)])
+    new = service("new", "db:1", labels=RECOMMENDED)
     message = lists.refuse(services=[new], prune=True)
     lists.converge(services=[new | {"mounts": mount_suggested(message)}], prune=True)
 
 
-@also_older
 def test_recreated_service_needs_its_kept_volume_and_free_ports(swarm, lists):
-    options = {"labels": RECOMMENDED, "publish": [PORT], **name_volume("web")}
+    options = {"labels": RECOMMENDED, "publish": [PORT]}
     swarm.declare("db:1", **options)
     old = swarm.cluster.service("web").id
-    options |= {"mode": "global", "recreate": True, **name_volume("web", is_global=True)}
+    options |= {"mode": "global", "recreate": True}
     options["mounts"] = mount_suggested(swarm.declare("db:1", **options)["msg"])
     assert swarm.declare("db:1", check=True, **options)["rebuilt"]
     assert swarm.cluster.service("web").id == old
@@ -141,7 +126,6 @@ def test_rename_is_one_write(swarm, lists, monkeypatch, kind):
     assert counts == {1}
 
 
-@also_older
 def test_port_in_host_mode_is_freed_for_a_successor(lists):
     port = [PORT | {"mode": "host"}]
     lists.converge(services=[service("old", publish=port)])

@@ -4,11 +4,14 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _job_output
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client, Unreachable
 
-from swarm_agent.core.api.docker.logs import _frame
 from tests.ansible.test_outcomes import JOB, swarm  # noqa: F401 - a fixture
 from tests.lib.ansible_modules import run_module
 
 MANUAL = {**JOB, "labels": {"swarm-agent.schedule": "@manual"}}
+
+
+def _frame(stream, payload):
+    return bytes((stream, 0, 0, 0)) + len(payload).to_bytes(4, "big") + payload
 
 
 @pytest.mark.parametrize(("image", "code", "state"), [("brief:1", 0, "complete"), ("fails:1", 3, "failed")])

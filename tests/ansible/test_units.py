@@ -22,11 +22,6 @@ def test_durations(written: object, nanoseconds: int) -> None:
     assert _units.nanoseconds(written, "delay") == nanoseconds
 
 
-@pytest.mark.parametrize("written", ["0s", "10s", "1m30s", "500ms", "1h30m", "1s1ns"])
-def test_durations_are_shown_as_they_are_written(written: str) -> None:
-    assert _units.duration(_units.nanoseconds(written, "delay")) == written
-
-
 @pytest.mark.parametrize("written", ["", "soon", "5 x", "10s later", "-1s", "s"])
 def test_what_is_no_duration_is_refused_with_its_path(written: str) -> None:
     with pytest.raises(Invalid, match=r"update_config\.delay") as caught:
@@ -43,6 +38,8 @@ def test_what_is_no_duration_is_refused_with_its_path(written: str) -> None:
         ("2 GB", 2 << 30),
         (1048576, 1 << 20),
         ("1.5k", 1536),
+        ("0.7G", 751619277),  # deployed services have this rounding
+        ("1P", 1 << 50),
     ],
 )
 def test_sizes(written: object, size: int) -> None:

@@ -66,14 +66,14 @@ def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
     name, mounts = service["Spec"]["Name"], service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts")
     volumes = tuple(one["Target"] for one in mounts or () if _is_lasting(one))
     query = urlencode({"filters": json.dumps({"service": [service["ID"]], "desired-state": ["running"]})})
-    status = progress(path, [name])[0].get("Status", {})  # older agents have none
+    status = progress(path, [name])[0]["Status"]
     running = sorted(
         CopyTask(name, one.get("Slot", 0), one["ID"], volumes)
         for one in call(path, "GET", f"/tasks?{query}")
         if one["Status"]["State"] == "running" and slot in (0, one.get("Slot"))
-        if status.get("State") != "crash loop"
+        if status["State"] != "crash loop"
     )
-    if needs_all and not slot and status.get("Total", 0) > max(1, len(running)):
+    if needs_all and not slot and status["Total"] > max(1, len(running)):
         advice = (
             f"To copy to one of them, name it, as in {name}.1"
             if "Replicated" in service["Spec"]["Mode"]

@@ -31,11 +31,11 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
 
 
 def _format_target(route: dict[str, Any], host: str) -> tuple[str, str]:
-    """Return the columns SERVICE and TASKS. An older manager sends no options."""
+    """Return the columns SERVICE and TASKS."""
     if host not in route["Hosts"]:
         return f"redirect to {next(name for name in route['Hosts'] if '*' not in name)}", ""
-    notes = [route["Protocol"]] if route.get("Protocol", "http") != "http" else []
-    notes += (note for key, note in _NOTES.items() if route.get(key))
+    notes = [route["Protocol"]] if route["Protocol"] != "http" else []
+    notes += (note for key, note in _NOTES.items() if route[key])
     suffix = f" ({', '.join(notes)})" if notes else ""
     return f"{route['Service']}:{route['Port']}{suffix}", str(route["ReadyTasks"])
 

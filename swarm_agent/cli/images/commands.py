@@ -121,8 +121,7 @@ def list_images(path: str, arguments: argparse.Namespace) -> None:
 
 def _format_services(image: dict[str, Any]) -> str:
     """Parentheses mark a service that has the image only in an earlier revision."""
-    current = image.get("Current", image["Services"])  # an older manager does not distinguish them
-    return ",".join(name if name in current else f"({name})" for name in image["Services"]) or "-"
+    return ",".join(name if name in image["Current"] else f"({name})" for name in image["Services"]) or "-"
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:

@@ -36,8 +36,6 @@ def build_images(
     path: str, arguments: argparse.Namespace, project: dict[str, Any], variables: Mapping[str, str]
 ) -> None:
     """Build the project's images and pin its services to them. Only a deployment uploads. Raises Failed."""
-    if arguments.build and "Builds" not in project:
-        raise Failed("--build needs swarm-agent 0.6.0 or later on the managers")
     if project.get("Builds"):
         with open_store(path) as (store, progress):
             try:

@@ -15,7 +15,7 @@ from swarm_agent.cli.projects.project_file import FILE, VARIABLE, read_project, 
 
 # The argument that names services or tasks, by command.
 _ARGUMENTS = {
-    **dict.fromkeys(("logs", "exec", "history", "story"), "task"),
+    **dict.fromkeys(("logs", "exec", "history"), "task"),
     **dict.fromkeys(("run", "cp", "why", "plan", "revisions", "rollback", "pause", "retry"), "service"),
     **dict.fromkeys(("rebalance", "stats", "plot", "doctor", "volume", "port-forward"), "service"),
     "route": "route",

@@ -5,12 +5,10 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterable
-from functools import partial
 from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
-from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
 from swarm_agent.cli.volumes import backups, operations, replacement, restarts
 from swarm_agent.core.objects.json_types import Json
@@ -92,11 +90,9 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
 
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
-    stack, stores = arguments.stack, _list_stores(path, arguments.stack)
-    planner = replacement.RestorePlanner(partial(call, path))
-    selection = planner.select(
-        stack, stores, "lost" if arguments.lost else "all" if arguments.all else "auto"
-    )
+    stack, scope = arguments.stack, "lost" if arguments.lost else "all" if arguments.all else "auto"
+    _list_stores(path, stack)  # refuses a stack without backups
+    selection = replacement.fetch_selection(path, stack, scope)
     _print_selection(arguments, selection)
     arguments = argparse.Namespace(**{**vars(arguments), "lost": selection["OnlyLost"]})
     names, uncovered = selection["Volumes"], [one["Name"] for one in selection["Uncovered"]]
@@ -105,7 +101,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     if not names and not uncovered:
         print(f"stack {stack}: none of its backed-up data is lost")
         return
-    plans, errors = _plan_restores(planner, arguments, names)
+    plans, errors = _plan_restores(path, arguments, names)
     if (errors or uncovered) and not (arguments.partial and plans):
         lines = (
             _advise_lost(stack, selection, errors, uncovered)
@@ -117,7 +113,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         print(f"warning: not restored: {text}", file=sys.stderr)
     _print_plans(arguments, selection, plans)
     if not arguments.dry_run:
-        restored = _finish_restores(path, arguments, *_start_restores(path, planner, arguments, plans))
+        restored = _finish_restores(path, arguments, *_start_restores(path, arguments, plans))
         print(f"stack {stack}: restored {', '.join(restored)}")
 
 
@@ -180,14 +176,14 @@ def _print_plans(arguments: argparse.Namespace, selection: Json, plans: dict[str
 
 
 def _plan_restores(
-    planner: replacement.RestorePlanner, arguments: argparse.Namespace, names: list[str]
+    path: str, arguments: argparse.Namespace, names: list[str]
 ) -> tuple[dict[str, Json], dict[str, str]]:
     """Return the plan of each group of volumes, by its first one, and the errors by volume."""
     plans: dict[str, Json] = {}
     errors = {}
     for name in (name for name in names if name not in _list_planned(plans.values())):
         try:
-            plan = planner.plan(name, {"Force": arguments.force}, only_lost=arguments.lost)
+            plan = replacement.fetch_plan(path, name, {"Force": arguments.force}, only_lost=arguments.lost)
         except Failed as error:
             errors[name] = f"{name}: {error}".replace("pass --force", "pass --lost --force")
             continue
@@ -199,7 +195,7 @@ def _plan_restores(
 
 
 def _start_restores(
-    path: str, planner: replacement.RestorePlanner, arguments: argparse.Namespace, plans: dict[str, Json]
+    path: str, arguments: argparse.Namespace, plans: dict[str, Json]
 ) -> tuple[dict[str, Json], list[str]]:
     """Ask for consent, and return the operation of each group and the errors.
 
@@ -209,8 +205,8 @@ def _start_restores(
     wanted = {n: plan["Volumes"][0]["Backup"]["ID"] if was_asked else "latest" for n, plan in plans.items()}
     body = {"Force": arguments.force}
     if arguments.lost:
-        body |= planner.require_lost(_list_planned(plans.values()))
-    if len(plans) > 1 and not arguments.partial and planner.can_restore_jointly():
+        body["OnlyLost"] = True  # refuses data that has returned since the plan
+    if len(plans) > 1 and not arguments.partial:
         joint = call(path, "POST", to_stack_path(arguments.stack, "restore"), {**body, "Volumes": wanted})
         return {one["Volumes"][0]: one for one in joint}, []
     started, errors = {}, []
@@ -237,8 +233,7 @@ def _finish_restores(
         try:
             finished = operations.finish_operation(path, name, "restore", operation)
         except operations.OperationFailed as error:
-            outcome = error.result.get("Outcome") or older_agents.judge_failed_restore(error.result)
-            if is_joint and outcome == "abandoned":
+            if is_joint and error.result.get("Outcome") == "abandoned":
                 raise Failed(_explain_abandoned(arguments, error.result["Error"])) from None
             errors.append(str(error))
         except Failed as error:

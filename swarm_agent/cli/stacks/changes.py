@@ -151,7 +151,7 @@ def print_backup_results(answer: Json, *, is_plan: bool = False) -> None:
     """Print to standard error, because the ages differ between two plans of the same change."""
     sys.stdout.flush()
     for store in answer.get("Backups", ()):
-        last = store.get("LastBackup")  # released agents do not send it
+        last = store.get("LastBackup")
         if last and (is_plan or last["State"] != "none"):
             prefix = "warning: " if last["State"] == "failed" else ""
             print(plain(f"{prefix}{store['Kind']} {store['Name']}: {last['Text']}"), file=sys.stderr)

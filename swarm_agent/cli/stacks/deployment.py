@@ -12,7 +12,6 @@ from http import HTTPStatus
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.services import hide_in_change
-from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.stacks.changes import (
     print_backup_results,
     print_backups,
@@ -118,13 +117,11 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     project = load_project(path, arguments)
     name = project["Name"]
     body = {**_body(project, arguments), "RollbackOnFailure": arguments.rollback_on_failure}
-    # An older agent would ignore the option.
-    if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
-        raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     known = list(project["Warnings"])
     confirmed: list[str] = []
     if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty():
         asked = time.monotonic()
+        # Only the previous release reports this, instead of refusing the deployment.
         if project.get("FallsBack") and not confirm("deploy with the variables' defaults? [y/N] "):
             raise Failed("nothing was changed")
         confirmed = _confirm_files(path, project, arguments) if _has_writable_files(project) else []
@@ -147,11 +144,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     if answer.get("HeldBack"):
         done = f"stack {name} has {', '.join(project['Only'])} as declared"
     try:
-        if not _wait(reader, answer, "" if is_watched else done, arguments.timeout):
-            if is_watched:
-                older_agents.wait_for_deployment(reader.read, answer["Deployment"], arguments.timeout)
-            else:
-                older_agents.wait_for_stack(reader.read, answer, done, arguments.timeout)
+        _wait(reader, answer, "" if is_watched else done, arguments.timeout)
     except Failed:
         reader.print_next_steps()
         raise
@@ -208,7 +201,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         path,
         "POST",
         target,
-        {key: planned[key] for key in ("To", "Fingerprint") if key in planned},
+        {key: planned[key] for key in ("To", "Fingerprint")},
         STACK_PATIENCE_S,
     )
     print_changes(
@@ -216,21 +209,19 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     )
     if arguments.detach:
         return
-    if not _wait(reader, answer, done, arguments.timeout):
-        changed = {change["Name"] for change in answer["Changes"]}
-        older_agents.wait_for_rollback(reader.read, changed, done, arguments.timeout)
+    _wait(reader, answer, done, arguments.timeout)
     reader.print_summary(began)
 
 
-def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> bool:
-    """Wait for the outcome of a request. Return False if the swarm names none, as older agents do."""
-    query = f"?change={response.get('Change')}"
-    return "Change" in response and wait_for_change(
-        lambda more: reader.read(query + more),
-        done=done,
-        timeout=timeout,
-        known=response.get("Warnings", ()),
-    )
+def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> None:
+    """Wait for the outcome of a request. A rollback that changes nothing may have none."""
+    if change := response.get("Change"):
+        wait_for_change(
+            lambda more: reader.read(f"?change={change}{more}"),
+            done=done,
+            timeout=timeout,
+            known=response["Warnings"],
+        )
 
 
 def _body(project: Json, arguments: argparse.Namespace) -> Json:

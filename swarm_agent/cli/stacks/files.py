@@ -19,7 +19,7 @@ from swarm_agent.cli.projects import project_file
 from swarm_agent.cli.projects.project_file import find_own_files
 from swarm_agent.cli.projects.short_names import find_stack, may_set_variable
 from swarm_agent.cli.projects.stack_name import find_declared_name, find_project_name
-from swarm_agent.cli.stacks import file_choice, older_agents
+from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.notes import ProjectNote, print_or_hold
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.terminal import confirm, escape_controls, plain
@@ -49,11 +49,11 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
-    # Only a swarm before 0.13.0 needs this to notice a missing .env.
+    # Only the previous release needs this to notice a missing .env.
     is_read = arguments.env_file or any(file.is_file() for file in env_files)
     target += f"&env_file={'read' if is_read else 'missing'}{_format_uses(uses)}"
-    newer = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
-    body |= {name: values for name, values in newer.items() if values}  # older agents reject these fields
+    lists = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
+    body |= {name: values for name, values in lists.items() if values}
     if body["Digests"]:
         target += f"&resolve={arguments.resolve_image or 'default'}"
     try:
@@ -64,13 +64,10 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             body["Registries"] = find_logins(images, warnings, Failed)
         answer = _read_files(path, target, body)
     except Failed as err:
-        err.args = (_format_remarks(older_agents.explain_rejection(str(err))),)
+        err.args = (_format_remarks(str(err)),)
         raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
-    older_agents.check_standbys(answer, map(body["Contents"].get, body["Files"]))
-    if arguments.resolve_image == "changed" and "Defaults" not in answer:
-        raise Failed("--resolve-image changed needs swarm-agent 0.9.0 or later on the managers")
     if unread and answer.get("Defaults") == "recommended":  # the next deployment would read other files
         raise Failed(
             "x-swarm-defaults must be set in the files that docker compose reads here. Check that "

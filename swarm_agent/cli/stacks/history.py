@@ -46,7 +46,7 @@ def _format_row(deployment: Json, stack: str) -> tuple[str, ...]:
             names.setdefault(action, []).append(name.removeprefix(f"{stack}_"))
     short = [f"{', '.join(services)} {action}" for action, services in names.items()]
     changes = _describe_changes({**deployment, "Changes": short or deployment["Changes"]})
-    author = deployment.get("Author") or deployment.get("By", "")  # older agents name a process
+    author = deployment.get("Author") or deployment.get("By", "")  # By names only a process
     return str(deployment["Number"]), deployment["At"][:16], changes, author, _describe_images(deployment)
 
 
@@ -54,19 +54,12 @@ def _describe_changes(deployment: Json) -> str:
     changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
     state, message = deployment.get("State"), deployment.get("Message")
     result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
-    summary = _get_summary(deployment) if is_terminal() else ""  # scripts read the other form
+    summary = deployment["Result"] if is_terminal() else ""  # scripts read the other form
     if summary in ("unproven", "failed") and summary not in (result or ""):
         result = f"{result}; {summary}" if result and state != "succeeded" else summary
     if warning := deployment.get("Warning"):
         result = "; ".join(filter(None, (result, f"warning: {warning}")))
     return f"{changes} ({result})" if result else changes
-
-
-def _get_summary(deployment: Json) -> str:
-    if "Result" in deployment:
-        return str(deployment["Result"])
-    states = {one["State"] for one in deployment.get("Results", ())}  # of an older agent
-    return "unproven" if not deployment.get("State") and states & {"unproven", "failed"} else ""
 
 
 def _describe_images(deployment: Json) -> str:

@@ -12,19 +12,13 @@ from swarm_agent.cli.stacks.files import STACK_PATIENCE_S
 from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
 from swarm_agent.cli.terminal import plain
 from swarm_agent.cli.volumes import operations
-from swarm_agent.core.objects.causes.codes import Cause
 
 
 def move(path: str, arguments: argparse.Namespace) -> None:
     """Move the volumes of a stack and their tasks to one node. The tasks stop once, for all volumes."""
     stack, node = _read_arguments(path, arguments)
     body = {"Node": node, "DryRun": arguments.dry_run}
-    try:
-        started = call(path, "POST", to_stack_path(stack, "move"), body, STACK_PATIENCE_S)
-    except Failed as error:
-        if error.cause_code == Cause.UNKNOWN_ROUTE:
-            raise Failed("this agent cannot move a stack: upgrade it, or use swarmctl volume move") from error
-        raise
+    started = call(path, "POST", to_stack_path(stack, "move"), body, STACK_PATIENCE_S)
     for text in started["Left"]:
         print(plain(f"note: {text}"), file=sys.stderr)
     volumes = started["Volumes"]

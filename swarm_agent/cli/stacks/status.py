@@ -106,7 +106,7 @@ def _format_problems(services: list[Json], groups: Sequence[Json]) -> list[str]:
     waiting = {name for group in groups for name in group.get("Waiting", ())}
     names: dict[str, list[str]] = {}
     for one in services:
-        for text in one.get("Warnings", ()) if one["Name"] in waiting else _list_problems(one):
+        for text in one["Warnings"] if one["Name"] in waiting else _list_problems(one):
             names.setdefault(text, []).append(one["Name"])
     return [f"{', '.join(own)}: {text}" for text, own in names.items()]
 
@@ -141,8 +141,7 @@ def _find_nodes(path: str, stack: str, services: list[Json]) -> dict[str, list[s
 
 
 def _format_row(service: Json) -> tuple[str, ...]:
-    status = service.get("Status")  # older agents have none
-    state, done, total = (status["State"], status["Done"], status["Total"]) if status else summarize(service)
+    state, done, total = (service["Status"][key] for key in ("State", "Done", "Total"))
     nodes = service["Nodes"]
     where = ", ".join(nodes) if len(nodes) <= _MAX_NODES else f"{len(nodes)} nodes"
     tasks = f"{done}/{total}{count_old(service)}"
@@ -150,7 +149,7 @@ def _format_row(service: Json) -> tuple[str, ...]:
 
 
 def _list_problems(service: Json) -> list[str]:
-    texts = [*service.get("Warnings", ())]
+    texts = [*service["Warnings"]]
     if service["State"] != "converged":
-        texts += [service["Message"], service.get("WaitsFor"), *(task["Why"] for task in service["Tasks"])]
+        texts += [service["Message"], service["WaitsFor"], *(task["Why"] for task in service["Tasks"])]
     return list(dict.fromkeys(filter(None, texts)))

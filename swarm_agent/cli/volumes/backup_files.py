@@ -19,12 +19,12 @@ from swarm_agent.cli.client import (
     ApiConnection,
     Failed,
     add_command,
+    check_release,
     explain_failure,
     make_failure,
 )
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.cli.volumes.backups import add_repository_arguments, build_repository_query
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.units import format_bytes
 
 PATIENCE_S = 420.0  # longer than the agent's timeouts, whose errors have the cause
@@ -109,10 +109,9 @@ def _request(path: str, arguments: argparse.Namespace, what: str) -> Iterator[ht
         except (OSError, http.client.HTTPException) as err:
             raise explain_failure(path, err) from err
         with response:
+            check_release(path, response)
             if response.status >= 400:
                 failure = make_failure(response.status, _read(response, 1 << 20))
-                if failure.cause_code == Cause.UNKNOWN_ROUTE:
-                    raise Failed("this agent cannot read the files of a backup: upgrade it")
                 raise Failed(escape_controls(str(failure)))
             yield response
 

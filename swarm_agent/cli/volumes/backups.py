@@ -6,7 +6,6 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator
-from functools import partial
 from itertools import pairwise
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -14,7 +13,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
-from swarm_agent.cli.volumes import groups, replacement
+from swarm_agent.cli.volumes import replacement
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.units import format_bytes, format_shrinking
@@ -54,7 +53,7 @@ def _print_stored(finished: FinishedOperation, volume: str) -> None:
     for name in finished.results if is_named else (volume,):
         backup, prefix = finished.volumes[name]["LastBackup"], f"{name}: " if is_named else ""
         print(f"{prefix}stored as {backup['ID']} ({format_bytes(backup['Size'])})")
-        instant = backup.get("Instant")  # feature level 12
+        instant = backup.get("Instant")
         if instant and instant.get("Skipped"):
             print(plain(f"warning: {name} was read while in use: {instant['Reason']}"), file=sys.stderr)
         elif instant:
@@ -77,12 +76,10 @@ def verify(path: str, arguments: argparse.Namespace) -> None:
         warn_of_damage(finished.volumes[arguments.volume])
         _warn_of_shrinking(finished.volumes[arguments.volume])
         if arguments.load:
-            _print_load(result.get("Load"))
+            _print_load(result["Load"])
 
 
-def _print_load(load: Json | None) -> None:
-    if load is None:  # released agents ignore the request
-        raise Failed("the dump was not loaded, because that needs feature level 12: upgrade every manager")
+def _print_load(load: Json) -> None:
     if load["State"] == "loaded":
         print(f"its dump was loaded in a scratch container, whose server {load['Detail']}")
     else:
@@ -100,7 +97,7 @@ def _warn_of_load(name: str, health: Json) -> None:
 
 def _warn_of_shrinking(volume: dict[str, Any]) -> None:
     backup = volume.get("LastBackup") or {}
-    if backup.get("ShrunkFrom"):  # feature level 11
+    if backup.get("ShrunkFrom"):
         change = format_shrinking(backup["ID"], backup["Size"], backup["ShrunkFrom"], backup["FormerSize"])
         print(
             f"warning: {volume['Name']}: {change}, so retention is suspended. If the size is right, "
@@ -110,7 +107,7 @@ def _warn_of_shrinking(volume: dict[str, Any]) -> None:
 
 
 def warn_of_damage(volume: dict[str, Any]) -> None:
-    health = volume.get("BackupHealth") or {}  # released agents do not send it
+    health = volume.get("BackupHealth") or {}
     if health.get("Damage"):
         print(f"warning: {volume['Name']}: {health['Damage']}", file=sys.stderr)
     if ids := ", ".join(health.get("DamagedBackups", ())):
@@ -121,7 +118,7 @@ def warn_of_damage(volume: dict[str, Any]) -> None:
 def _describe_deleted(results: dict[str, Any]) -> Iterator[str]:
     """Name what retention deleted after the backup of each volume."""
     for member, result in results.items():
-        deleted = result.get("DeletedBackups", ())  # released agents do not record them
+        deleted = result.get("DeletedBackups", ())
         if more := result.get("DeletedCount", 0) - len(deleted):
             yield f"{member}: deleted {more} earlier backups, which the log of {result['Node']} names"
         for one in deleted:
@@ -139,12 +136,10 @@ def rekey(path: str, arguments: argparse.Namespace) -> None:
             print(f"warning: {err}", file=sys.stderr)
     finished = run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
     if finished and arguments.remove_old:
-        print(_describe_removal(finished.results[arguments.volume].get("RemovedKeys")))
+        print(_describe_removal(finished.results[arguments.volume]["RemovedKeys"]))
 
 
-def _describe_removal(count: int | None) -> str:
-    if count is None:  # below feature level 10
-        return "the keys of the secret's earlier versions are removed, if there were any"
+def _describe_removal(count: int) -> str:
     if not count:
         return "removed no key: none of the secret's earlier versions opens the repository"
     return f"removed {count} key{'' if count == 1 else 's'} of the secret's earlier versions"
@@ -161,7 +156,7 @@ def build_repository_query(arguments: argparse.Namespace) -> dict[str, str | byt
 
 def _list_notes(backup: Json) -> Iterator[str]:
     yield from (note for key, note in _NOTES.items() if backup.get(key))
-    if fallback := backup.get("Fallback"):  # feature level 13
+    if fallback := backup.get("Fallback"):
         yield f"fallback-{fallback}"
     if note := _LOAD_NOTES.get(backup.get("Load", "")):
         yield note
@@ -217,9 +212,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {"Group": True} if arguments.group else {})
-    plan = replacement.RestorePlanner(partial(call, path)).plan(arguments.volume, body)
-    if arguments.group and "Split" not in plan:  # an older agent ignores the key
-        raise Failed(groups.TOO_OLD)
+    plan = replacement.fetch_plan(path, arguments.volume, body)
     split = plan.get("Split")
     replacement.print_replacements(plan["Volumes"], is_copy=arguments.copy is not None)
     others = ", ".join(one["Name"] for one in plan["Volumes"] if one["Name"] != arguments.volume)
@@ -236,7 +229,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
 
 def print_restored(finished: FinishedOperation, volume: str) -> None:
     for name, result in finished.results.items():
-        if backup := result.get("Restored"):  # feature level 11
+        if backup := result.get("Restored"):
             host = f" from host {backup['Host']}" if backup["Host"] else ""
             print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
     for name in finished.results:

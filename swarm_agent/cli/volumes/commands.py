@@ -26,7 +26,7 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(volumes, indent=2))
         return
-    kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v.get("Kept", ())}
+    kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v["Kept"]}
     rows = (row for volume in volumes for row in _list_rows(volume, kept))
     print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "VERIFIED", "DETAILS"), rows)
     if any("Expiry" in copy for volume in volumes for copy in volume["Copies"]):
@@ -39,12 +39,8 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
 
 
 def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iterator[tuple[str, ...]]:
-    """Released agents send none of the keys of managed volumes."""
-    name, backup, operation = (
-        volume["Name"],
-        volume.get("LastBackup"),
-        volume.get("Operation") or volume.get("Verification"),
-    )
+    name, backup = volume["Name"], volume["LastBackup"]
+    operation = volume["Operation"] or volume.get("Verification")
     verified = _format_verified(volume.get("BackupHealth") or {})
     last_backup = f"{backup['At'][:19]}Z" if backup else "-"
     activity = f"{operation['Kind']} ({operation['Node']}): {operation['Step']}" if operation else ""
@@ -52,9 +48,7 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
         reason = kept.get((name, copy["NodeID"]), "")
         state = "kept" if reason and copy["State"] == "unused" else copy["State"]
         details = (
-            (last_backup, verified, activity)
-            if copy["NodeID"] == volume.get("OwnerID")
-            else ("-", "-", reason)
+            (last_backup, verified, activity) if copy["NodeID"] == volume["OwnerID"] else ("-", "-", reason)
         )
         if expiry := copy.get("Expiry"):
             state = "set aside"
@@ -69,12 +63,12 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
         )
     nodes = {copy["NodeID"] for copy in volume["Copies"]}
     missing = [(c["Node"], c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes]
-    if not missing and volume.get("OwnerID") and volume["OwnerID"] not in nodes:
+    if not missing and volume["OwnerID"] and volume["OwnerID"] not in nodes:
         missing = [(volume["Owner"], "-")]
     absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
     for node, service in dict.fromkeys(missing):  # each replica has a claim
         yield name, node, absence, service, "-", last_backup, verified, activity
-    for standby in volume.get("Standbys", ()):
+    for standby in volume["Standbys"]:
         lag = "no snapshot yet" if standby["LagSeconds"] is None else f"{standby['LagSeconds']:.0f} s behind"
         yield (
             name,
@@ -86,7 +80,7 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
             "-",
             "; ".join(filter(None, (lag, standby["Error"]))),
         )
-    for copy in volume.get("Kept", ()):
+    for copy in volume["Kept"]:
         if not copy["Name"]:
             snapshot = f": snapshot {copy['ID']} of {at[:19]}Z" if (at := copy.get("SnapshotAt")) else ""
             yield name, copy["Node"], "kept", "-", "-", "-", "-", copy["Reason"] + snapshot

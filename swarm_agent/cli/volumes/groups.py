@@ -11,8 +11,6 @@ from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.core.objects.json_types import Json
 
-TOO_OLD = "this agent does not know --group: upgrade it, or repeat the command for each volume"
-
 
 class ListedGroup(NamedTuple):
     """A volume and the others of its group, as the API lists them. ``volume`` is empty if it is unknown."""
@@ -31,8 +29,6 @@ def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
     """Return the volumes whose kept copies a command deletes. Raises Failed without consent."""
     name, (volume, others) = arguments.volume, load_group(path, arguments.volume)
     if arguments.group:
-        if volume and "Group" not in volume:
-            raise Failed(TOO_OLD)
         return [name, *(one["Name"] for one in others if one["Kept"])]
     nodes = _list_keepers(volume, force=arguments.force)
     if nodes and others and arguments.node:

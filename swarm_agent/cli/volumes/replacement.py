@@ -7,59 +7,29 @@ import sys
 import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
-from http import HTTPStatus
-from typing import Any
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import Failed
-from swarm_agent.cli.stacks import older_agents
+from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import confirm, plain
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.json_types import Json
 
 _DAY_S = 24 * 3600
 
 
-class RestorePlanner:
-    """Sends the requests for plans, or has ``older_agents`` stand in for a leader that makes none."""
+def fetch_selection(path: str, stack: str, scope: str) -> Json:
+    """Return which of a stack's places with data a restore takes. Raises Failed."""
+    query = urlencode({"stack": stack, "scope": scope})
+    return dict(call(path, "GET", f"/swarm-agent/restore-selection?{query}"))
 
-    def __init__(self, request: older_agents.Request) -> None:
-        self._request = request
-        self.is_older = False  # known after the first request
 
-    def _ask(self, *request: Any) -> Json | None:
-        """Return None if the agent or its feature level is too old. /info would need a working engine."""
-        try:
-            return None if self.is_older else dict(self._request(*request))
-        except Failed as error:
-            if error.cause_code != Cause.UNKNOWN_ROUTE and error.status != HTTPStatus.NOT_IMPLEMENTED:
-                raise
-            self.is_older = True
-            return None
-
-    def select(self, stack: str, stores: list[Json], scope: str) -> Json:
-        target = f"/swarm-agent/restore-selection?{urlencode({'stack': stack, 'scope': scope})}"
-        return self._ask("GET", target) or older_agents.select_volumes(self._request, stores, scope)
-
-    def plan(self, name: str, body: Json, *, only_lost: bool = False) -> Json:
-        """Return the plan for a volume and those that are restored with it. Raises Failed."""
-        target = f"/swarm-agent/volumes/{quote(name, safe='')}/restore-plan"
-        if (plan := self._ask("POST", target, {**body, "OnlyLost": only_lost})) is None:
-            return older_agents.plan_restore(self._request, name, body, only_lost=only_lost)
-        if plan["Refusal"]:
-            raise Failed(format_remark(plan["Refusal"]))
-        return plan
-
-    def require_lost(self, names: Iterable[str]) -> Json:
-        """Return the part of a request that refuses data that has returned since the plan. Raises Failed."""
-        if self.is_older:
-            older_agents.check_still_lost(self._request, names)
-            return {}
-        return {"OnlyLost": True}
-
-    def can_restore_jointly(self) -> bool:
-        return not self.is_older or older_agents.can_restore_jointly(self._request)
+def fetch_plan(path: str, name: str, body: Json, *, only_lost: bool = False) -> Json:
+    """Return the plan for a volume and those that are restored with it. Raises Failed."""
+    target = f"/swarm-agent/volumes/{quote(name, safe='')}/restore-plan"
+    plan: Json = call(path, "POST", target, {**body, "OnlyLost": only_lost})
+    if plan["Refusal"]:
+        raise Failed(format_remark(plan["Refusal"]))
+    return plan
 
 
 def format_remark(remark: Json) -> str:

@@ -61,7 +61,7 @@ def _wait_for_service(path: str, name: str) -> str:
         (service,) = progress(path, [name])
         if _is_running(service):
             return ""
-        is_starting = service.get("Reason", service["State"]) in _STARTING  # released agents send no reason
+        is_starting = service["Reason"] in _STARTING
         if time.monotonic() - began >= (START_TIMEOUT_S if is_starting else SCHEDULE_TIMEOUT_S):
             return _describe_absence(service)
         if not is_announced:

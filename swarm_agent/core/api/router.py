@@ -14,9 +14,11 @@ from swarm_agent.core.api.routing import ApiRoute, Where
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.proxy import pass_through
 from swarm_agent.core.http.server import HANDED_OVER, HttpError, Request, error_response
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import DryRun
 from swarm_agent.core.objects.errors import SwarmError
 
+HEADERS = (("Swarm-Min-Level", str(features.PREVIOUS)),)  # spares our clients a request for the level
 _VERSION = re.compile(r"/v(\d{1,4}\.\d{1,4})(/.*)")
 _STATUS_PATHS = ("/_ping", "/info")  # they report that the agent is starting
 

@@ -228,9 +228,15 @@ def _head(status: int, headers: list[tuple[str, str]]) -> h11.Response:
 
 
 class HttpServer:
-    """Serves a unix socket, and connections that others accept."""
+    """Serves a unix socket, and connections that others accept.
 
-    def __init__(self, handler: Handler, streams: StreamLedger | None = None) -> None:
+    ``headers``: added to each response, unless the handler uses the connection itself.
+    """
+
+    def __init__(
+        self, handler: Handler, streams: StreamLedger | None = None, headers: Sequence[tuple[str, str]] = ()
+    ) -> None:
+        self._headers = headers
         self._streams = streams or StreamLedger()
         self._engines = IdleConnections()
         self._handler = handler
@@ -325,7 +331,7 @@ class HttpServer:
         return connection.is_reusable()
 
     async def _send_whole(self, connection: ClientConnection, request: h11.Request, answer: Response) -> None:
-        headers = [*answer.headers, ("Content-Length", str(len(answer.body)))]
+        headers = [*answer.headers, *self._headers, ("Content-Length", str(len(answer.body)))]
         events: list[h11.Event] = [_head(answer.status, headers)]
         if answer.body and request.method != b"HEAD":
             events.append(h11.Data(data=answer.body))
@@ -343,7 +349,7 @@ class HttpServer:
     async def _send_pieces(
         self, connection: ClientConnection, request: h11.Request, answer: Streamed
     ) -> None:
-        await connection.send(_head(answer.status, list(answer.headers)))
+        await connection.send(_head(answer.status, [*answer.headers, *self._headers]))
         gone = asyncio.create_task(connection.gone())
         source = asyncio.create_task(self._pump(connection, answer.pieces))
         try:

@@ -1,10 +1,6 @@
-"""Formats resource quantities for people, and parses sizes. An unknown quantity is a dash."""
+"""Formats resource quantities for people. An unknown quantity is a dash."""
 
 from __future__ import annotations
-
-import re
-
-_SIZE = re.compile(r"(\d{1,20}(?:\.\d+)?) ?([kmgtp]?)i?b?", re.IGNORECASE)
 
 
 def format_bytes(size: float | None) -> str:
@@ -34,11 +30,3 @@ def format_shrinking(id_: str, size: int, former_id: str, former_size: int) -> s
         f"backup {id_} has only {format_bytes(size)}, but the earlier backup {former_id} had "
         f"{format_bytes(former_size)}"
     )
-
-
-def parse_size(text: str) -> int:
-    """Bytes of ``512M`` or ``2g``. Raises ValueError."""
-    match = _SIZE.fullmatch(text)
-    if match is None:
-        raise ValueError(f"{text!r} is not a size: write it like 512M or 2G")
-    return int(float(match[1]) * 1024 ** " kmgtp".index(match[2].lower() or " "))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
+from swarm_agent.core.objects.sizes import parse_size
 from swarm_agent.core.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
-from swarm_agent.core.objects.units import parse_size
 from swarm_agent.core.objects.volumes import TEMPLATED
 from swarm_agent.stacks.compose.fields import ComposeFields, parse_mode
 from swarm_agent.stacks.compose.host_paths import note_bind

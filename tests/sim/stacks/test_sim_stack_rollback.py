@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.cli.stacks.older_agents import judge_deployment
 from swarm_agent.diagnostics.leader.doctor import Doctor
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import service_spec, simulation
@@ -43,7 +42,6 @@ async def wait(c, number):
         stack = await c.api("GET", "/swarm-agent/stacks/shop", query=f"change={CHANGES[number]}")
         outcome = stack["Outcome"]
         if outcome["State"] != "pending":
-            assert judge_deployment(stack, number)[1] == CODES[outcome["State"]], "an older swarmctl agrees"
             return outcome["Message"], CODES[outcome["State"]]
     raise AssertionError("the deployment does not end")
 

@@ -114,7 +114,8 @@ def test_restore_does_not_end_with_the_command_that_deletes_its_kept_copy(monkey
 
 def test_missing_volume_of_two_replicas_has_one_row():
     claims = [{"Node": "a", "NodeID": "1", "Service": "web", "Slot": slot} for slot in (1, 2)]
-    rows = _list_rows({"Name": "files", "Copies": [], "Claims": claims}, {})
+    empty = {"LastBackup": None, "Operation": None, "OwnerID": "", "Copies": [], "Standbys": [], "Kept": []}
+    rows = _list_rows({"Name": "files", "Claims": claims, **empty}, {})
     assert [row[:4] for row in rows] == [("files", "a", "missing", "web")]
 
 

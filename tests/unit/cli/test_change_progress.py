@@ -7,7 +7,6 @@ import pytest
 
 from swarm_agent.cli import progress
 from swarm_agent.cli.client import AgentUnavailable, Failed
-from swarm_agent.cli.stacks import deployment
 from tests.unit.cli.test_progress import service
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
 
@@ -31,7 +30,7 @@ def wait(*responses):
             return {**response, "Outcome": {**response["Outcome"], "Log": None}}
         return response
 
-    return progress.wait_for_change(look, done="as declared", timeout=60)
+    progress.wait_for_change(look, done="as declared", timeout=60)
 
 
 def test_log_is_printed_after_a_rollback_has_removed_its_task(capsys):
@@ -43,7 +42,7 @@ def test_log_is_printed_after_a_rollback_has_removed_its_task(capsys):
 
 
 def test_other_services_are_only_a_warning(capsys):
-    assert wait(respond("succeeded", service("web", "converged", 9), service("api", "paused")))
+    wait(respond("succeeded", service("web", "converged", 9), service("api", "paused")))
     printed = capsys.readouterr()
     assert printed.out.splitlines() == ["web  converged  9/9", "it succeeded"]
     assert printed.err == "warning: not part of this change: api  paused  4/9\n"
@@ -54,12 +53,12 @@ def test_retry_of_another_service_causes_no_timeout(capsys):
         state = "succeeded" if "retries=own" in query else "pending"
         return respond(state, service("web", "converged", 9), service("api", "starting"))
 
-    assert progress.wait_for_change(look, done="as declared", timeout=0)
+    progress.wait_for_change(look, done="as declared", timeout=0)
     assert "not part of this change: api" in capsys.readouterr().err
 
 
 def test_service_without_a_task_gets_a_warning(capsys):
-    assert wait(respond("succeeded", service("web", "starting", 0, Reason="no_task")))
+    wait(respond("succeeded", service("web", "starting", 0, Reason="no_task")))
     assert "web has no task" in capsys.readouterr().err
 
 
@@ -69,7 +68,7 @@ def test_old_task_that_serves_is_shown():
 
 def test_only_a_lost_connection_is_tolerated():
     lost = AgentUnavailable("cannot reach swarm-agent")
-    assert wait(lost, respond("pending"), lost, respond("succeeded"))
+    wait(lost, respond("pending"), lost, respond("succeeded"))
     with pytest.raises(Failed, match="not found"):
         wait(respond("pending"), Failed("stack shop not found"), respond("succeeded"))
 
@@ -84,18 +83,5 @@ def test_overwritten_deployment_fails(shop):  # noqa: F811
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
         await s.home.ask("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": {"Services": [spec]}})
         assert (await first).endswith("superseded by deployment 2, which changed shop_web\nexit 2")
-
-    shop(story)
-
-
-@pytest.mark.parametrize("unknown", ["Change", "Outcome"])
-def test_older_agent_is_awaited_by_its_services(shop, monkeypatch, unknown):  # noqa: F811
-    call = deployment.call
-    monkeypatch.setattr(progress, "SETTLED_S", 0)
-    monkeypatch.setattr(deployment, "call", lambda *a: {k: v for k, v in call(*a).items() if k != unknown})
-
-    async def story(s):
-        await s.deploy()
-        assert "stack shop is as declared" in await s.ctl("deploy", "shop", "--timeout", "0")
 
     shop(story)

@@ -1,4 +1,4 @@
-"""Findings on a terminal: their order, their width, and the responses of older agents."""
+"""Findings on a terminal: their order and their width."""
 
 from swarm_agent.cli.incidents import fold_findings, format_incident
 
@@ -12,17 +12,6 @@ def test_incident_takes_the_place_of_its_worst_finding():
     incident = {"Key": "c", "Title": "cause", "Findings": ["a", "c"]}
     folded = fold_findings([build("a"), build("b"), build("c")], [incident])
     assert [one["Title"] for one in folded] == ["cause", "w1: b is wrong"]
-
-
-def test_findings_of_an_agent_without_keys_or_severities_stay_apart(monkeypatch):
-    monkeypatch.setenv("COLUMNS", "60")
-    old = {"Code": "NODE_FULL", "Node": "", "What": "cause", "Means": "effect", "Do": "fix"}
-    first, _ = fold_findings([old, old], ())
-    assert [line.split() for line in format_incident(first)] == [
-        ["cause", "NODE_FULL"],
-        ["Impact:", "effect"],
-        ["To", "do:", "fix"],
-    ]
 
 
 def test_long_texts_are_wrapped_and_escaped_but_commands_stay_whole(monkeypatch):

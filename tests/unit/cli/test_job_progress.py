@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli.progress import describe_delay, outcome, step_of
+from swarm_agent.cli.progress import describe_delay, step_of
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.store import StoreEntry, encode_entry
@@ -60,7 +60,6 @@ def test_failed_job_fails_and_its_next_run_has_no_old_error(tmp_path, capsys, mo
         end_task(home, "migrate")
         (job,) = await fetch_progress(home, "migrate")
         assert step_of(job) == f"migrate  failed  0/1: {ERROR}"
-        assert outcome([job], "update")[1] == 2
         (fact,) = (await home.get("/swarm-agent/overview"))["Services"]
         assert (fact["Word"], fact["Cause"]) == ("failed", f"{ERROR} (on host1)")
         assert (await swarmctl(home, capsys, "retry", "migrate")).endswith("swarmctl run migrate\n")
@@ -109,17 +108,13 @@ def test_dependency_is_named_instead_of_the_service_that_waits_for_it(tmp_path):
         await create(home, {**SPEC, "Name": "app", "Labels": {f"{PREFIX}depends-on": "migrate:completed"}})
         services = await fetch_progress(home, "app,migrate")
         assert describe_delay(services) == "see swarmctl why migrate (also waiting for app)"
-        assert outcome(services, "update") == ("", 0)
-        end_task(home, "migrate")
-        message, code = outcome(await fetch_progress(home, "app,migrate"), "update")
-        assert (message.startswith(f"job migrate failed: {ERROR}"), code) == (True, 2)
 
     play(tmp_path, scenario)
 
 
 def test_service_with_an_error_is_named_before_a_slow_one():
-    slow = {"Name": "a", "State": "starting", "Tasks": [{"Why": ""}]}
-    broken = {"Name": "b", "State": "starting", "Tasks": [{"Why": "No such image"}]}
+    slow = {"Name": "a", "State": "starting", "WaitsFor": "", "Tasks": [{"Why": ""}]}
+    broken = {"Name": "b", "State": "starting", "WaitsFor": "", "Tasks": [{"Why": "No such image"}]}
     assert describe_delay([slow, broken]).startswith("see swarmctl why b ")
 
 

@@ -12,7 +12,7 @@ from swarm_agent.cli.links.link import LinkLost
 from tests.unit.cli.test_progress import service
 
 TASK = {"TaskID": "t1", "Service": "web", "Slot": 1, "Says": "runs"}
-BUSY = {"Node": "n1", "Availability": "drain", "Left": [TASK]}
+BUSY = {"Node": "n1", "Availability": "drain", "Left": [TASK], "MovingVolumes": []}
 EMPTY = {**BUSY, "Left": []}
 LOST = client.AgentUnavailable("cannot reach swarm-agent")
 
@@ -100,7 +100,7 @@ def test_state_without_a_leader_decides_no_wait(monkeypatch, clock):
     assert clock.now == 20
     assert look("")["Outcome"] == outcome, "a command that does not wait still gets that state"
     headers.clear()
-    assert progress.wait_for_change(look, done="done", timeout=600)
+    progress.wait_for_change(look, done="done", timeout=600)
 
 
 def test_lost_connection_is_retried_until_the_timeout(monkeypatch, clock, capsys):

@@ -13,6 +13,7 @@ from tests.unit.core.api.test_swarmctl_calls import swarmctl
 from tests.unit.data.backups.api.test_state_backup_commands import fail
 from tests.unit.https.api.test_certificates import HOST, deploy
 
+ACCEPTED = b"HTTP/1.1 200 OK\r\nSwarm-Min-Level: 14\r\nContent-Length: 0\r\n\r\n"
 TRUNCATED = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{"
 
 
@@ -26,7 +27,7 @@ def fail_against(tmp_path, capsys, response, *words):
     async def respond(reader, writer):
         head = await reader.readuntil(b"\r\n\r\n")
         await reader.readexactly(int(head.partition(b"Content-Length: ")[2].partition(b"\r")[0] or 0))
-        writer.write(response)
+        writer.write(ACCEPTED if head.startswith(b"GET /swarm?") else response)
         writer.close()
 
     async def run():

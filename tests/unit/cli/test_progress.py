@@ -20,7 +20,7 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.cli import progress
 from swarm_agent.cli.client import Failed
-from swarm_agent.cli.progress import emptying, outcome, rows_of
+from swarm_agent.cli.progress import emptying, rows_of
 from swarm_agent.cli.stacks import status
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import MOST_ROWS, ProgressDisplay, Sight, watch
@@ -36,6 +36,7 @@ Wait = Callable[..., Awaitable[tuple[int, str]]]
 def service(name: str = "web", state: str = "updating", running: int = 4, **more: Any) -> dict[str, Any]:
     return {
         "Name": name, "State": state, "Running": running, "Wanted": 9, "Message": "",
+        "Job": None, "WaitsFor": "", "Outdated": 0, "Outage": "", "Warnings": [],
         "Order": "start-first", "Parallelism": 2, "Rebalancing": False, "Tasks": [], **more,
     }  # fmt: skip
 
@@ -71,23 +72,9 @@ def test_large_stacks_fit() -> None:
     assert sum(row.startswith("s") for row in rows) == 5
 
 
-@pytest.mark.parametrize(
-    ("states", "code"),
-    [
-        (["converged"], 0),
-        (["rolled back", "updating"], 0),
-        (["rolled back", "converged"], 3),
-        (["rolled back", "paused"], 2),
-    ],
-)
-def test_how_updates_end(states: list[str], code: int) -> None:
-    said, found = outcome([service(f"s{n}", state) for n, state in enumerate(states)], "update")
-    assert (bool(said), found) == (bool(code), code)
-
-
 def test_a_node_that_is_not_drained_is_not_waited_for() -> None:
     left = [{"Service": "web", "Slot": 1, "TaskID": "t", "Says": "runs"}]
-    seen = emptying({"Node": "host1", "Availability": "active", "Left": left}, 1, 0)
+    seen = emptying({"Node": "host1", "Availability": "active", "Left": left, "MovingVolumes": []}, 1, 0)
     assert seen.code == 2
     assert "docker node update --availability drain host1" in seen.ended
 
@@ -97,7 +84,7 @@ def test_tasks_that_move_come_first() -> None:
         {"Service": "web", "Slot": 1, "TaskID": "a", "Says": "runs"},
         {"Service": "web", "Slot": 2, "TaskID": "b", "Says": "is stopping"},
     ]
-    seen = emptying({"Node": "host1", "Availability": "drain", "Left": left}, 4, 7)
+    seen = emptying({"Node": "host1", "Availability": "drain", "Left": left, "MovingVolumes": []}, 4, 7)
     assert seen.rows[0].bar == (2, 4)
     assert [row.text for row in seen.rows] == [
         "host1 is drain, 2 tasks left",
@@ -216,24 +203,6 @@ def test_waiting_for_a_rebalancing(waiting: Any) -> None:
     waiting(story)
 
 
-def test_a_paused_rollback_fails(waiting: Any) -> None:
-    async def story(home: House, wait: Wait) -> None:
-        await create(home)
-        found = home.backend.store.services.get((await home.get("/services/web"))["ID"])
-
-        def look() -> Any:
-            return progress.progress(home.path, ["web"])
-
-        home.backend.put(
-            replace(found, update_status=UpdateStatus(state="rollback_paused", message="a task failed"))
-        )
-        with pytest.raises(Failed, match="the rollback of web failed") as failed:
-            await asyncio.to_thread(progress.wait_for_services, look, done="", timeout=9, what="rollback")
-        assert failed.value.code == 2
-
-    waiting(story)
-
-
 def test_backup_and_recovery_say_what_they_do(waiting: Any, tmp_path: Path) -> None:
     async def story(home: House, wait: Wait) -> None:
         files = ["--key-file", str(tmp_path / "key"), str(tmp_path / "swarm.backup")]
@@ -330,7 +299,8 @@ def test_colours(tmp_path: Path) -> None:
 
 
 def test_stack_ps_counts_the_old_tasks_that_still_run(monkeypatch, capsys):
-    stack = {"Services": [service(state="paused", running=0, Wanted=2, Outdated=2)]}
+    summary = {"State": "paused", "Done": 0, "Total": 2}
+    stack = {"Services": [service(state="paused", running=0, Wanted=2, Outdated=2, Status=summary)]}
     monkeypatch.setattr(status, "call", lambda path, method, target: stack if "/stacks" in target else [])
     status.list_services("", argparse.Namespace(stack="shop", json=False))
     assert "paused  0/2 (2 old tasks still run)" in capsys.readouterr().out

@@ -46,7 +46,7 @@ def test_errors_and_findings_wrap_only_on_a_terminal(capsys, monkeypatch, is_ter
     text = "many words " * 9 + "end"
 
     def fail(*_):
-        doctor._show({"Code": "A", "Node": "", "What": text, "Means": text, "Do": text})
+        doctor._show({"Code": "A", "Node": "", "Severity": "note", "What": text, "Means": text, "Do": text})
         raise cli.Failed(text)
 
     monkeypatch.setenv("COLUMNS", "40")

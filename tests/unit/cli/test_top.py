@@ -26,6 +26,10 @@ from tests.unit.core.api.test_swarmctl_calls import SPEC, create, swarmctl, with
 HOSTILE = "web\x1b[2J\u202e"
 
 
+def summarize(state):
+    return {"State": state, "Done": 1, "Total": 1}
+
+
 def facts(services: int = 3) -> dict[str, Any]:
     task = {"Id": "t", "Service": "web", "Slot": 1, "State": "running", "Since": 0, "Why": ""}
     node = {
@@ -40,9 +44,9 @@ def facts(services: int = 3) -> dict[str, Any]:
         "MemoryOf": 2**33,
         "Tasks": [task],
     }
-    service = {"Word": "healthy", "Running": 1, "Wanted": 1, "Image": "web:1", "Ports": "", "Why": ""}
+    service = {"Status": summarize("healthy"), "Image": "web:1", "Ports": "", "Why": ""}
     return {
-        "Index": 1, "At": 90 * 10**9, "Leaderless": 0, "Managers": 1, "ManagersOf": 1, "Troubles": [{"Code": "NODE_FULL", "Node": "host1", "What": "the disk is full"}], "Nodes": [node],
+        "Index": 1, "At": 90 * 10**9, "Leaderless": 0, "Managers": 1, "ManagersOf": 1, "Troubles": [{"Code": "NODE_FULL", "Node": "host1", "What": "the disk is full", "Severity": "warning", "Means": "", "Do": ""}], "Nodes": [node],
         "Services": [{**service, "Id": str(number), "Name": f"s{number}"} for number in range(services)],
     }  # fmt: skip
 
@@ -90,10 +94,12 @@ def test_a_screen_is_as_large_as_the_terminal(height: int) -> None:
 def test_worst_come_first_and_cuts_are_marked():
     shown = facts()
     shown["Troubles"] *= 9
-    shown["Services"][1] |= {"Word": "degraded", "Image": "registry.example.com:5000/shop/web:2026.12.1"}
+    shown["Services"][1] |= {
+        "Status": summarize("degraded"),
+        "Image": "registry.example.com:5000/shop/web:2026.12.1",
+    }
     shown["Services"][2] |= {
-        "Word": "down",
-        "Summary": "crash loop",
+        "Status": summarize("crash loop"),
         "Ports": "8104:8080/tcp",
         "Cause": "x" * 200,
     }

@@ -23,7 +23,9 @@ from tests.unit.data.backups.api.test_volume_backups import add_node, build_serv
 
 async def prepare(home, *names, **fields):
     owner = add_node(home, "host2", *(f"shop_{name}" for name in names))
-    home.backend.put(replace(home.backend.store.nodes.get(owner), feature_level=10))
+    home.backend.put(
+        replace(home.backend.store.nodes.get(owner), feature_level=home.backend.store.feature_level)
+    )
     home.backend.put(*(ManagedVolume(id=f"shop_{name}", owner=owner, **fields) for name in names))
     assert await deploy(home, build_service(names)) == ""
     return owner
@@ -50,11 +52,8 @@ def store_backup(volume, **fields):
     return operations.update(replace(volume, last_backup=backup), replace(volume.operation, **fields))
 
 
-@pytest.mark.parametrize(
-    ("level", "count", "line"),
-    [(10, 2, "removed 2 keys of"), (10, 0, "removed no key"), (9, 2, "if there were any")],
-)
-def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, level, count, line):
+@pytest.mark.parametrize(("count", "line"), [(2, "removed 2 keys of"), (0, "removed no key")])
+def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, count, line):
     async def scenario(home):
         def report(volume):
             id_ = operations.make_step_id(volume, volume.operation)
@@ -62,7 +61,6 @@ def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, level, count, l
             return operations.apply_report(home.backend.store, volume, volume.owner, done)
 
         await prepare(home, "data")
-        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
         async with end_operation(home, report):
             output = await swarmctl(home, capsys, "volume", "rekey", "shop_data", "--remove-old")
         assert line in output.splitlines()[-1]

@@ -229,7 +229,8 @@ def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
         if name := service.spec.labels.get(TARGET_LABEL):
             try:
                 backup = build_policy(view, service, swarm_labels)
-                problem = _find_missing_secret(view, backup) if backup else ""
+                missing = _find_missing_secret(view, backup) if backup else ""
+                problem = missing and f"secret not found: {missing}"
             except InvalidSpec as error:
                 problem = str(error) if name in targets else "it cannot be removed"
             if problem:
@@ -239,7 +240,7 @@ def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
 def _find_missing_secret(view: View, backup: BackupPolicy) -> str:
     for secret in filter(None, (backup.secret, backup.env_secret)):
         if not any(view.secrets.by("name", secret.lower())):
-            return f"secret not found: {secret}"
+            return secret
     return ""
 
 
@@ -278,9 +279,10 @@ def is_selected(service: Service, selection: tuple[str, ...], name: str, mount: 
 
 
 def find_problem(view: View, service: Service, backup: BackupPolicy, written: Mapping[str, Mount]) -> str:
-    """Why the labels could never produce a backup; "" if they can."""
-    if problem := _find_missing_secret(view, backup):
-        return problem
+    """Why the labels could never produce a backup; "" if they can. Raises InvalidSpec without a secret."""
+    if name := _find_missing_secret(view, backup):
+        error = InvalidSpec(f"labels {PREFIX}*: secret not found: {name}", "Labels")
+        raise error.with_conflicts(Conflict("missing", "secret", name))
     for wanted in backup.volumes:
         if not any(is_selected(service, (wanted,), *item) for item in written.items()):
             return f"backup.volumes names {wanted}, but the service writes to {', '.join(written)}"

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.volumes.commands import _list_rows
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.spec import defaults
@@ -137,23 +136,3 @@ def test_plan_covers_nested_paths_and_names_the_rest(play):  # noqa: F811
         assert await plan("./templates:/t:ro", replicas=2) == {"./templates": False}
 
     play(story)
-
-
-@pytest.mark.parametrize(("is_available", "restored"), [(True, ["data"]), (False, ["data", "templates"])])
-def test_older_restore_takes_read_only_paths_only_if_they_are_lost(is_available, restored):
-    stores = [
-        {"Name": name, "Volume": name, "Method": method, "Problem": problem, "ReadOnly": name != "data"}
-        | {"Excluded": False}
-        for name, method, problem in (("data", LIVE, ""), ("templates", LIVE, ""), ("site.conf", "", "none"))
-    ]
-    state = {
-        "Epoch": 1,
-        "OwnerID": "a",
-        "Owner": "a",
-        "OwnerAvailable": is_available,
-        "Claims": [],
-        "Copies": [],
-    }
-    responses = {"/swarm-agent/volumes": [{"Name": one["Name"], **state} for one in stores[:2]], "/nodes": []}
-    started = older_agents.select_volumes(lambda _, target: responses[target], stores, "auto")["Volumes"]
-    assert started == restored

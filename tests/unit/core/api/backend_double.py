@@ -17,7 +17,7 @@ from swarm_agent.core.api.api_socket import listening_at
 from swarm_agent.core.api.backend import RemoteManager
 from swarm_agent.core.api.cluster_events import ClusterEvents
 from swarm_agent.core.api.leader.execute import serve
-from swarm_agent.core.api.router import Api
+from swarm_agent.core.api.router import HEADERS, Api
 from swarm_agent.core.ca.ca import SYSTEM
 from swarm_agent.core.ca.external import ExternalSigner
 from swarm_agent.core.ca.root import make_root
@@ -404,7 +404,7 @@ async def _run(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
                 backend.store_results()
             return await api.handle(request)
 
-        server = HttpServer(handle)
+        server = HttpServer(handle, headers=HEADERS)
         path = str(folder / "agent.sock")
         server.listen(listening_at(path))
         client = EngineClient(path)

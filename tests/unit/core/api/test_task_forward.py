@@ -12,7 +12,6 @@ import threading
 
 import pytest
 
-from swarm_agent import cli
 from swarm_agent.cli import connection_owner, port_forward
 from swarm_agent.cli.tasks import open_stream
 from swarm_agent.core.agent.tasks.task_ports import choose_addresses
@@ -332,22 +331,6 @@ def test_service_whose_last_task_is_on_a_lost_node_is_called_down(monkeypatch, d
     with pytest.raises(port_forward.Failed, match="node host2 is unreachable") as raised:
         port_forward.ServiceForwarder("", "db")._try_tasks(refuse)
     assert str(raised.value).startswith("db is down: see swarmctl why db") == is_down
-
-
-def test_older_manager_is_named(tmp_path, monkeypatch, capsys):
-    """It passes the unknown route to its engine."""
-    task = {"ID": "t1/unknown", "Status": {"State": "running"}, "DesiredState": "running"}
-    monkeypatch.setattr(port_forward, "find_tasks", lambda *_: [task])
-
-    async def story(home):
-        def run():
-            with pytest.raises(SystemExit, match="2"):
-                cli.main(["--socket", home.path, "port-forward", "db", "5432"])
-
-        await asyncio.to_thread(run)
-
-    play(tmp_path, story)
-    assert "this manager cannot forward ports: upgrade" in capsys.readouterr().err
 
 
 def test_owner_of_a_connection_is_known_until_it_closes():

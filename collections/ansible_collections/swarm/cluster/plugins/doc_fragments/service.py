@@ -55,12 +55,10 @@ options:
     elements: dict
     suboptions:
       published_port:
-        description: Port on the nodes; assigned automatically if omitted. The alias is deprecated.
-        aliases: [published]
+        description: Port on the nodes; assigned automatically if omitted.
         type: int
       target_port:
-        description: Container port. The alias is deprecated.
-        aliases: [target]
+        description: Container port.
         type: int
         required: true
       protocol:
@@ -76,7 +74,6 @@ options:
       host_ip:
         description:
           - Serves the port only at this IPv4 or IPv6 address, or at the hosts' addresses in this subnet. Repeat the entry for further addresses.
-          - It needs feature level 11.
         type: str
         version_added: 0.9.0
   endpoint_mode:
@@ -153,8 +150,7 @@ options:
         type: str
         required: true
       readonly:
-        description: Mount read-only. The alias is deprecated.
-        aliases: [read_only]
+        description: Mount read-only.
         type: bool
         default: false
       propagation:
@@ -223,8 +219,7 @@ options:
         description: Memory, such as V(256M); 0 removes the reservation.
         type: str
   restart_config:
-    description: Restart policy. The alias is deprecated.
-    aliases: [restart_policy]
+    description: Restart policy.
     type: dict
     suboptions:
       condition:
@@ -309,13 +304,11 @@ options:
         description: Consecutive failures after which a container is unhealthy.
         type: int
   logging:
-    description: Logging configuration. The alias is deprecated.
-    aliases: [log_driver]
+    description: Logging configuration.
     type: dict
     suboptions:
       driver:
-        description: Name of the log driver. The alias is deprecated.
-        aliases: [name]
+        description: Name of the log driver.
         type: str
       options:
         description: Its options.

@@ -5,19 +5,26 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Container, Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
 Json = dict[str, Any]
 POLL_S = 0.5
 LOG_INTERVAL_S = 5.0
 
 
-def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tuple[Json | None, str]:
+class Verdict(NamedTuple):
+    """``state`` is done, waiting or failed; ``text`` gives the reason in one sentence."""
+
+    state: str
+    text: str
+
+
+def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tuple[Json, str]:
     """Return a stack or service once its ``Outcome`` is final or at the timeout, and the log of the cause.
 
-    ``fetch`` gets it, with further query parameters. Returns None if the agent is too old to have an outcome.
+    ``fetch`` gets it, with further query parameters.
     The log is also read meanwhile, because a rollback may remove its task; ``log`` is from an earlier wait.
     """
     deadline, logged_at = time.monotonic() + timeout_s, None
@@ -25,9 +32,7 @@ def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tupl
         now = time.monotonic()
         wants_log = now >= deadline or logged_at is None or now - logged_at >= LOG_INTERVAL_S
         found = fetch({"log": "1"} if wants_log else {})
-        outcome = found.get("Outcome")
-        if not outcome:
-            return None, ""
+        outcome = found["Outcome"]
         if outcome["Log"]:
             logged_at = now
             log = _format_log(outcome) if outcome["Log"]["Lines"] or not log else log
@@ -76,29 +81,14 @@ def fetch_progress(client: Client, service_id: str, **query: object) -> Json:
     return found
 
 
-def find_progress(client: Client, service_id: str) -> Json:
-    """Return {} if the agent is too old to report it."""
-    try:
-        return fetch_progress(client, service_id)
-    except ApiError as error:
-        if error.status not in (404, 501):
-            raise
-        return {}
-
-
-def find_revision(client: Client, service_id: str) -> int | None:
-    """Return the number of a service's revision; None if the agent is too old to judge one."""
-    return find_progress(client, service_id).get("Revision")
-
-
 def to_verdict_state(progress: Json) -> str:
-    """Return the outcome as a state of ``_converge.Verdict``."""
+    """Return the outcome as a state of ``Verdict``."""
     return {"succeeded": "done", "pending": "waiting"}.get(progress["Outcome"]["State"], "failed")
 
 
 def format_running(progress: Json, running: int) -> str:
     """Return how many tasks run. ``running`` leaves out those of older revisions, which may still serve."""
-    count, old = f"{running} of {progress['Wanted']}", progress.get("Outdated", 0)
+    count, old = f"{running} of {progress['Wanted']}", progress["Outdated"]
     if not old:
         return f"{count} tasks run"
     return f"{count} new tasks run, {old} old {'task still runs' if old == 1 else 'tasks still run'}"

@@ -12,6 +12,8 @@ import subprocess
 import time
 import urllib.parse
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _release_check
+
 # The modules' requests to the engine are written for this version, the newest of Docker 20.10.
 ENGINE_API = "1.41"
 ENGINE_PATHS = ("/containers", "/distribution", "/images", "/volumes")
@@ -105,6 +107,7 @@ class Client:
         self.patience = patience
         self.check_mode = check_mode
         self._engine_api = None
+        self.is_accepted = False  # a response has shown that the agent's release is recent enough
         self.awaits_change = False  # a module has made its change, so a lost connection must not fail it at once
         self.manager_info = None  # from swarm_workloads, which gets it once for all entries: /info is slow
 
@@ -186,6 +189,7 @@ class Client:
             data = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
         answer, text = self.exchange(method, url, data, headers)
+        self.is_accepted = self.is_accepted or _release_check.is_accepted(answer.getheader(_release_check.HEADER))
         stale = answer.getheader("Swarm-Stale")
         if stale:
             raise ApiError(
@@ -285,10 +289,31 @@ def is_manager(info):
     return bool((info.get("Swarm") or {}).get("ControlAvailable"))
 
 
-def require_manager(client):
-    """The /info of a manager. Raises a helpful error on any other host."""
-    info = client.manager_info or client.get("/info")
+def require_release(client):
+    """Raise ApiError if the agent, which need not be in a swarm, is too old. Call it after a read."""
+    if client.is_accepted:
+        return
+    try:
+        version = client.get(_release_check.RELEASE_PATH)["info"]["version"]
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        version = "0.1.0"
+    if refusal := _release_check.judge_release(version):
+        raise ApiError(refusal)
+
+
+def require_manager(client, any_release=False):
+    """The /info of a manager. Raises a helpful error on any other host, and if the swarm is too old.
+
+    ``any_release``: for the upgrade of such a swarm, and the backup before it.
+    """
+    if client.manager_info:
+        return client.manager_info
+    info = client.get("/info")
     if is_manager(info):
+        if not (any_release or client.is_accepted) and (refusal := _release_check.judge_level(info["Swarm"]["FeatureLevel"])):
+            raise ApiError(refusal)
         return info
     state = (info.get("Swarm") or {}).get("LocalNodeState")
     if state == "active":

@@ -7,7 +7,6 @@ alternative.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -44,11 +43,14 @@ NETWORK = {
 }
 # The names before community.docker 2.0.0.
 _FLAT_NAMES = {
+    "constraints": "placement.constraints",
+    "log_driver": "logging.driver",
     "log_driver_options": "logging.options",
     "limit_cpu": "limits.cpus",
     "limit_memory": "limits.memory",
     "reserve_cpu": "reservations.cpus",
     "reserve_memory": "reservations.memory",
+    "restart_policy": "restart_config.condition",
     "restart_policy_attempts": "restart_config.max_attempts",
     "restart_policy_delay": "restart_config.delay",
     "restart_policy_window": "restart_config.window",
@@ -58,8 +60,6 @@ _FLAT_NAMES = {
     },
 }
 SERVICE = {old: ((), f"use {new}") for old, new in _FLAT_NAMES.items()}
-# Ours take a mapping under these names.
-_SINGLE_WORDS = {"restart_policy": "condition", "log_driver": "driver"}
 
 
 def translate(given: Json, own: Mapping[str, tuple[tuple[str, ...], str]]) -> tuple[Json, list[str]]:
@@ -71,8 +71,6 @@ def translate(given: Json, own: Mapping[str, tuple[tuple[str, ...], str]]) -> tu
             options.update({} if path in _ENGINE_SOCKETS else {"socket": path})
         elif name == "cli_context":
             options["context"] = value
-        elif name in _SINGLE_WORDS and isinstance(value, str) and re.fullmatch(r"[\w./:-]+", value):
-            options[name] = {_SINGLE_WORDS[name]: value}
         elif name not in known:
             options[name] = value
         elif value is not None and str(value).lower() not in known[name][0]:

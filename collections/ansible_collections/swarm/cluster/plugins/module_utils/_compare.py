@@ -10,7 +10,8 @@ from __future__ import annotations
 import copy
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, duration
+from ansible_collections.swarm.cluster.plugins.module_utils._durations import duration_text
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
 class Assignment:
@@ -88,7 +89,7 @@ def readable(key, value):
         return {inner: readable(inner, one) for inner, one in value.items()}
     if isinstance(value, list):
         return [readable("", one) for one in value]
-    return duration(value) if key in _DURATIONS and isinstance(value, int) and not isinstance(value, bool) else value
+    return duration_text(value) if key in _DURATIONS and isinstance(value, int) and not isinstance(value, bool) else value
 
 
 def show(spec, changed):

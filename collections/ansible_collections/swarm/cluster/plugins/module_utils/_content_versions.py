@@ -17,7 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 Json = dict[str, Any]
 Reference = tuple[str, str]  # secret or config, and its name
 
-# Lists the version labels that a module wrote. Released agents reject unknown labels with "swarm-agent.".
+# Lists the version labels that a module wrote. The agent rejects unknown labels with "swarm-agent.".
 FOLLOWS_LABEL = "swarm-agent-follows"
 
 

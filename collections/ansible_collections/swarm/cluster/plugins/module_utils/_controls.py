@@ -6,7 +6,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _older_agents
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
@@ -79,8 +79,6 @@ def _apply(module: Any, requests: list[Json], *, waits: bool) -> tuple[Json, lis
         raise Invalid("force", "needs state: stopped or restarted")
     client = _client.Client.of(module)
     _client.require_manager(client)
-    if not _older_agents.is_current(client):
-        raise Invalid("state", f"{module.params['state']} needs feature level 12: upgrade all managers")
     effects: dict[str, str] = {}
     awaited: dict[str, None] = {}
     change = ""

@@ -10,13 +10,11 @@ from __future__ import annotations
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import list_kept
 
 Json = dict[str, Any]
 
-_LEVEL = 11  # an older manager protects a new service in its spec; a newer one refuses it if no node would
 _LABEL = "swarm-agent.defaults"
 _RECORD = "SwarmAgentDefaults"
 _LABELS = ("Labels",)
@@ -24,9 +22,7 @@ _ORDERS = (("UpdateConfig", "Order"), ("RollbackConfig", "Order"))
 _MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
 
 
-def may_have_any(before: Json, level: int, *, is_new: bool) -> bool:
-    if is_new:
-        return level >= _LEVEL
+def has_any(before: Json) -> bool:
     return _LABEL in (before.get("Labels") or {}) or bool(list_kept(before))
 
 
@@ -45,13 +41,8 @@ def add(
     """
     omitted = [path for path in _ORDERS if all(one.path != path for one in stated)]
     request = apply(after, [Assignment(path, None) for path in omitted if after.get(path[0])])
-    try:
-        query = {"partial": "true"} if is_partial else None
-        filled = client.call("POST", "/swarm-agent/service-defaults", query, request, headers)
-    except ApiError as error:
-        if error.status != 404:  # an older agent
-            raise
-        return stated, {}
+    query = {"partial": "true"} if is_partial else None
+    filled = client.call("POST", "/swarm-agent/service-defaults", query, request, headers)
     labels = filled.get("Labels") or {}
     if _LABEL not in labels and not list_kept(before):
         return stated, {}

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
 
 Json = dict[str, Any]
 POLL_S = 0.5
@@ -82,7 +82,7 @@ class FormerNodeRemover:
     def __init__(self, module: Any, leaving: list[str]) -> None:
         self._module = module
         self._client = _client.Client.of(module)
-        self._level = _client.require_manager(self._client)["Swarm"].get("FeatureLevel", 1)
+        _client.require_manager(self._client)
         self._leaving = leaving
         self._demoted: list[str] = []
         self._removed: list[str] = []
@@ -126,9 +126,7 @@ class FormerNodeRemover:
         if is_manager(node):
             self._demote(f"/nodes/{node['ID']}")
             self._demoted.append(node["ID"])
-        tracked = self._level >= _maintenance.VOLUME_TRACKING_LEVEL
-        volumes = self._client.get("/swarm-agent/volumes") if tracked else []
-        if held := list_held_volumes(volumes, node["ID"]):
+        if held := list_held_volumes(self._client.get("/swarm-agent/volumes"), node["ID"]):
             return (
                 "does not count towards the quorum, but stays listed because it had the data of volume "
                 f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume or "

@@ -24,7 +24,7 @@ def list_numbered(client: Client, kind: str, name: str) -> dict[int, Json]:
 
 
 def list_needing_stacks(client: Client, kind: str, id_: str, key: str = "Stacks") -> list[str]:
-    """Return the stacks whose last good deployment uses a secret or config. Older agents name none.
+    """Return the stacks whose last good deployment uses a secret or config.
 
     With the ``key`` ``RollbackStacks``, it is the deployment that a rollback would choose.
     """

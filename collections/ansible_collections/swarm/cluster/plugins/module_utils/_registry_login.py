@@ -96,7 +96,7 @@ class RegistryLogin:
         is_new = before != after
         # The API returns no password, so only a dry run can compare it.
         response = self._predict(body) if self.module.check_mode or not is_new else {}
-        changed = is_new or response.get("Changed", True)
+        changed = is_new or response["Changed"]
         if changed and not self.module.check_mode:
             response = self.client.call("POST", _PATH, body=body)
         for warning in response.get("Warnings", ()):
@@ -108,13 +108,7 @@ class RegistryLogin:
         return self._build_result([], before, after)
 
     def _predict(self, body: Json) -> Json:
-        try:
-            return dict(self.client.call("POST", _client.DRY_RUN + _PATH, body=body))
-        except _client.ApiError as error:
-            if error.status not in (404, 501):
-                raise
-        self.module.warn("this manager is too old to compare passwords, so the login counts as changed")
-        return {}
+        return dict(self.client.call("POST", _client.DRY_RUN + _PATH, body=body))
 
     def _format(self, username: str) -> Json:
         return {"registry": self.registry, "username": username, "password": HIDDEN}

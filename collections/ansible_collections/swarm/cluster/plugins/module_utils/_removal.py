@@ -43,7 +43,7 @@ def list_waiting_claims(volume: Json, node_id: str, specs: dict[str, Json]) -> l
 
 
 def _is_awaited_by_label(volume: Json, claim: Json, spec: Json) -> bool:
-    """Decide for a swarm before version 0.13, in which tasks wait only with a label."""
+    """Decide for the previous release, in which tasks wait only with a label."""
     is_mounted = any(_matches(source, volume["Name"]) for source in _maintenance.list_local_volumes(spec))
     return is_mounted and (claim["Pending"] or _requires_its_data(spec))
 

@@ -7,7 +7,6 @@ import base64
 import functools
 import json
 import re
-import time
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
@@ -18,15 +17,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _compare,
     _conflicts,
     _content_versions,
-    _converge,
-    _deprecated,
     _exclusive,
     _filled_values,
     _hidden_values,
     _kept_volumes,
     _logins,
     _missing,
-    _older_agents,
     _port_addresses,
     _revisions,
     _service,
@@ -61,8 +57,6 @@ class ServiceModule:
         self.created: Json | None = None  # the specification of a new service
         self.defaulted: Json = {}  # the field that records which values are defaults
         self.revision: int | None = None  # of an unchanged service
-        self.level = 1  # the swarm's feature level
-        self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
         self.is_upgrading = False  # at the end of the wait, a new task may still be upgrading its data
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
@@ -77,8 +71,6 @@ class ServiceModule:
         )
 
     def apply(self) -> Json:
-        for warning in _deprecated.migrate_service_options(self.params):
-            self.module.warn(warning)
         _service.check_name(self.name)
         if self.params["force"]:
             raise Invalid("force", "needs state: stopped or restarted; to replace tasks, set force_update")
@@ -97,7 +89,7 @@ class ServiceModule:
                 publish=self.params["publish"] or [],
             )
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
-        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        _client.require_manager(self.client)
         if self.params["revision"] is not None and self.params["state"] != "rolled_back":
             raise Invalid("revision", "needs state: rolled_back")
         step = (
@@ -127,8 +119,7 @@ class ServiceModule:
 
     # -- absent
 
-    def absent(self, *, is_replaced: bool = False) -> Json:
-        """A replaced service with data is always awaited: its successor may write to the same data."""
+    def absent(self) -> Json:
         service = self.find()
         result = {"changed": service is not None, "service": {}, "changes": []}
         if service is None:
@@ -141,9 +132,7 @@ class ServiceModule:
                 raise
         for warning in _kept_volumes.describe_remains(service["Spec"]):
             self.module.warn(warning)
-        mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") if is_replaced else None
-        has_data = any(mount.get("Type") != "tmpfs" for mount in mounts or ())
-        if (self.params["wait"] or has_data) and not self.module.check_mode:
+        if self.params["wait"] and not self.module.check_mode:
             self.wait_gone(service["ID"])
         return result
 
@@ -179,10 +168,7 @@ class ServiceModule:
 
     def present(self) -> Json:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
-            if set(self.params["resume"]) - {"changes", "revision", "log", "retry", "upgrading"} != {
-                "id",
-                "stale",
-            }:
+            if set(self.params["resume"]) - {"changes", "log", "upgrading"} != {"id", "stale", "revision"}:
                 raise Invalid("resume", "must be a value that an earlier run of this module has returned")
             return self.wait(
                 self.params["resume"],
@@ -191,7 +177,7 @@ class ServiceModule:
                     "changes": [],
                     "changed_variables": [],
                     "reset": [],
-                    "revision": self.params["resume"].get("revision"),
+                    "revision": self.params["resume"]["revision"],
                 },
             )
         service = self.find()
@@ -249,32 +235,24 @@ class ServiceModule:
         if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
         if not changed:
-            progress = _change.find_progress(self.client, service["ID"])
-            self.revision = progress.get("Revision")
+            progress = _change.fetch_progress(self.client, service["ID"])
+            self.revision = progress["Revision"]
             if self.retry(service["ID"], progress):
                 result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
 
     def retry(self, service_id: str, progress: Json) -> bool:
         """Return whether the unchanged service has failed or was stopped, and is tried again."""
-        has_failed = progress.get("Reason") in ("given_up", "crash_loop", "update_failed")
-        if not (has_failed or progress.get("Stopped")):
+        has_failed = progress["Reason"] in ("given_up", "crash_loop", "update_failed")
+        if not (has_failed or progress["Stopped"]):
             return False
-        if not _older_agents.is_current(self.client):
-            return bool(self.recovery.start([progress]))
         path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
         return bool(self.client.call("POST", path, query)["Recovered"])
 
     def replace_credentials(self, service_id: str) -> bool:
         """Return whether the stored registry credentials differed."""
         path = f"/swarm-agent/services/{service_id}/registry-auth"
-        try:
-            return bool(self.client.change("POST", path, headers=self.auth_header())["Changed"])
-        except ApiError as error:
-            if error.status not in (404, 501):
-                raise
-        self.module.warn("a change of only registry_auth needs force_update until all managers are upgraded")
-        return False
+        return bool(self.client.change("POST", path, headers=self.auth_header())["Changed"])
 
     def create(self, replaced: Json | None = None) -> Json:
         replaces = replaced["Spec"] if replaced else None
@@ -293,31 +271,23 @@ class ServiceModule:
         }
         query = _succession.build_query(self.params)
         if replaced:
-            self.check_data(spec, replaced["Spec"])
-        if replaced and _older_agents.is_current(self.client):
+            self.check_data(spec)
             query = _succession.build_query(self.params, replaced["ID"])
             for warning in _kept_volumes.describe_remains(replaced["Spec"]):
                 self.module.warn(warning)
-        elif replaced:
-            _older_agents.check_replacement(
-                spec, replaced, functools.partial(self.request, call=self.client.call)
-            )
-            self.absent(is_replaced=True)
-            if self.module.check_mode:
-                return result
         answer = self.send("/services/create", query, spec | self.defaulted)
         return self.settle(answer.get("ID", ""), result, {})
 
-    def check_data(self, spec: Json, before: Json) -> None:
+    def check_data(self, spec: Json) -> None:
         request = {"Entries": [{"Name": self.name, "Services": [spec]}], "Dropped": [self.name]}
-        plan = _succession.fetch_plan(self.client, request, {self.name: before})
+        plan = _succession.fetch_plan(self.client, request)
         for _name, problem in _succession.describe_conflicts(plan["Conflicts"]):
             raise Invalid("mode", f"the recreated service {problem}")
 
-    def request(self, path: str, query: Json | None, spec: Json, call: Callable[..., Any]) -> Json:
+    def request(self, path: str, query: Json | None, spec: Json) -> Json:
         """The swarm's response; {} in check mode if it lacks an object that the service needs."""
         try:
-            return {} if self.missing else call("POST", path, query, spec, self.auth_header())
+            return {} if self.missing else self.client.change("POST", path, query, spec, self.auth_header())
         except ApiError as error:
             missing = _conflicts.list_missing(error) + _conflicts.list_missing(error, ("hosts",))
             if not self.module.check_mode or not missing:
@@ -326,7 +296,7 @@ class ServiceModule:
             return {}
 
     def send(self, path: str, query: Json | None, spec: Json) -> Json:
-        answer = self.request(path, {**(query or {}), "startable": "1"}, spec, self.client.change)
+        answer = self.request(path, {**(query or {}), "startable": "1"}, spec)
         if self.missing:  # in check mode
             self.module.warn(
                 "the swarm has no {} yet, so service {} cannot be checked".format(
@@ -341,10 +311,8 @@ class ServiceModule:
         """Wait if requested. ``stale``: the update status before the change, or None without a change."""
         if self.module.check_mode:
             return result
-        resume = {"id": service_id, "stale": stale, "changes": result["changes"], **self.recovery.save()}
-        revision = _change.find_revision(self.client, service_id)
-        if revision:
-            resume["revision"] = result["revision"] = revision
+        revision = result["revision"] = _change.fetch_progress(self.client, service_id)["Revision"]
+        resume = {"id": service_id, "stale": stale, "changes": result["changes"], "revision": revision}
         if not self.params["wait"]:
             return dict(result, service=self.client.get("/services/" + service_id), resume=resume)
         return self.wait(resume, result)
@@ -353,18 +321,17 @@ class ServiceModule:
         """Wait for the change that ``resume`` describes, and fail unless it succeeds."""
         try:
             verdict, log = self.wait_for_outcome(resume)
-            verdict = verdict or self.wait_without_outcome(resume)
             service = self.client.get("/services/" + resume["id"])
         except ApiError as error:
             if error.status != 404:
                 raise
             verdict, log = (
-                _converge.Verdict("failed", "the change was superseded by the removal of the service"),
+                _change.Verdict("failed", "the change was superseded by the removal of the service"),
                 "",
             )
         else:
             if verdict.state != "failed" and (cause := self.find_reversal(service, resume)):
-                verdict, log = _converge.Verdict("failed", cause), ""
+                verdict, log = _change.Verdict("failed", cause), ""
         if verdict.state == "done":
             return dict(result, service=service, state_text=verdict.text)
         result.pop("service", None)  # it would bury the reason
@@ -372,37 +339,23 @@ class ServiceModule:
         if verdict.state == "waiting":
             result["awaited"] = f"service {self.name} has converged: {verdict.text}"
             result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"] + log
-            result["resume"] = dict(resume, log=log, upgrading=self.is_upgrading, **self.recovery.save())
+            result["resume"] = dict(resume, log=log, upgrading=self.is_upgrading)
         self.module.fail_json(**result)
         raise AssertionError("fail_json does not return")
 
-    def wait_for_outcome(self, resume: Json) -> tuple[Any, str]:
-        """The manager's verdict, or None with an older agent, and the log of the cause."""
-        if "revision" not in resume:
-            return None, ""
-        deadline = time.monotonic() + self.params["wait_timeout"]
-        if pending := self.recovery.wait(self.params["wait_timeout"]):
-            return _converge.Verdict("waiting", pending), ""
+    def wait_for_outcome(self, resume: Json) -> tuple[_change.Verdict, str]:
+        """The manager's verdict, and the log of the cause."""
         fetch = functools.partial(
             _change.fetch_progress, self.client, resume["id"], revision=resume["revision"]
         )
         progress, log = _change.wait(
-            lambda query: fetch(**query), deadline - time.monotonic(), resume.get("log", "")
+            lambda query: fetch(**query), self.params["wait_timeout"], resume.get("log", "")
         )
-        if progress is None:
-            return None, ""
         self.is_upgrading = bool(progress["Outcome"].get("Upgrading"))
-        warnings = [*progress.get("Warnings", ()), *progress.get("MovedVolumes", ())]
+        warnings = [*progress["Warnings"], *progress["MovedVolumes"]]
         for warning in warnings if progress["Outcome"]["State"] != "pending" else ():
             self.module.warn(warning)
-        return _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
-
-    def wait_without_outcome(self, resume: Json) -> Any:
-        hold = _converge.monitor_seconds(self.client.get("/services/" + resume["id"])["Spec"])
-        resumed = bool(self.params["resume"])
-        return _converge.wait(
-            self.client, resume["id"], self.params["wait_timeout"], resume["stale"], hold, resumed=resumed
-        )[0]
+        return _change.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
 
     def find_reversal(self, service: Json, resume: Json) -> str:
         """What has undone the change unnoticed, or "".
@@ -459,7 +412,7 @@ class ServiceModule:
         return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
 
     def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
-        if not _filled_values.may_have_any(before, self.level, is_new=is_new):
+        if not (is_new or _filled_values.has_any(before)):
             return wanted
         after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
         is_partial = not (is_new or self.params["exclusive"])
@@ -564,7 +517,7 @@ def assignments_of(mode: str | None) -> Callable[[Json], Any]:
 
 
 def build_argument_spec() -> Json:
-    spec = dict(_service_options.SPEC, **_deprecated.SERVICE_SPEC)
+    spec = dict(_service_options.SPEC)
     spec.update(_client.ARGUMENTS)
     spec.update(
         name={"type": "str", "required": True},

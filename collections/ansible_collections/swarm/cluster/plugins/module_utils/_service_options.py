@@ -45,8 +45,8 @@ SPEC = {
         "type": "list",
         "elements": "dict",
         "options": {
-            "published_port": {"type": "int", "aliases": ["published"]},
-            "target_port": {"type": "int", "required": True, "aliases": ["target"]},
+            "published_port": {"type": "int"},
+            "target_port": {"type": "int", "required": True},
             "protocol": {"type": "str", "choices": ["tcp", "udp", "sctp"], "default": "tcp"},
             "mode": {"type": "str", "choices": ["ingress", "host"], "default": "ingress"},
             "host_ip": {"type": "str"},
@@ -63,7 +63,7 @@ SPEC = {
             "type": {"type": "str", "choices": ["bind", "volume", "tmpfs"]},
             "source": {"type": "str"},
             "target": {"type": "str", "required": True},
-            "readonly": {"type": "bool", "default": False, "aliases": ["read_only"]},
+            "readonly": {"type": "bool", "default": False},
             "propagation": {
                 "type": "str",
                 "choices": ["shared", "slave", "private", "rshared", "rslave", "rprivate"],
@@ -89,7 +89,6 @@ SPEC = {
     "limits": {"type": "dict", "options": dict(_RESOURCES, pids={"type": "int"})},
     "reservations": {"type": "dict", "options": _RESOURCES},
     "restart_config": {
-        "aliases": ["restart_policy"],
         "type": "dict",
         "options": {
             "condition": {"type": "str", "choices": ["none", "on-failure", "any"]},
@@ -111,9 +110,8 @@ SPEC = {
         },
     },
     "logging": {
-        "aliases": ["log_driver"],
         "type": "dict",
-        "options": {"driver": {"type": "str", "aliases": ["name"]}, "options": {"type": "dict"}},
+        "options": {"driver": {"type": "str"}, "options": {"type": "dict"}},
     },
     "stop_grace_period": {"type": "str"},
     "stop_signal": {"type": "str"},

@@ -9,7 +9,7 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values, _older_agents
+from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
@@ -62,13 +62,12 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         body["EnvFiles"] = [os.path.abspath(os.path.join(folder, os.path.expanduser(path))) for path in env_files]
         contents.update((path, _content(path)) for path in body["EnvFiles"])
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
-    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread), _explain_only():
+    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread):
         if with_logins:  # a credential store cannot list its registries, so the images come first
             services = _send(client, target, dict(body, Digests=False), own)["Spec"].get("Services", ())
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
             body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
         answer = _send(client, target, body, own)
-    _older_agents.check_standbys(answer, map(contents.get, files))
     found = [path for path, content in contents.items() if content is not None and path not in inline]
     return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
 
@@ -93,17 +92,6 @@ def _notice_missing_files(body, on_host):
         absent = [os.path.basename(path) for path, content in body["Contents"].items() if content is None]
         if on_host and any(name in str(error) for name in absent):
             raise MissingFile("compose", str(error).removeprefix("compose: ")) from error
-        raise
-
-
-@contextlib.contextmanager
-def _explain_only():
-    """An older agent rejects the field as unknown. The error's class depends on the client."""
-    try:
-        yield
-    except Exception as error:
-        if str(error).endswith("`Only`"):
-            raise Invalid("only", "needs swarm-agent 0.12.0 or later: upgrade all managers") from error
         raise
 
 

@@ -18,7 +18,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _content_versions,
     _controls,
     _missing,
-    _older_agents,
     _stack,
     _succession,
     _volume_removal,
@@ -28,7 +27,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 Json = dict[str, Any]
-ROLLBACK_LEVEL = 8
 MISSING = "the stack can only be deployed if an earlier task creates what is missing: %s"
 LAST_BACKUP = {"state": "State", "age_seconds": "AgeSeconds", "error": "Error", "id": "ID", "text": "Text"}
 REQUIRED_IF = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
@@ -49,7 +47,6 @@ class StackModule:
         self.params = module.params
         self.client = _client.Client.of(module)
         self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
-        self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
         self.retried: list[str] = []
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
@@ -71,7 +68,7 @@ class StackModule:
         return dict(result, urls=self.urls, **({"data": data} if data else {}))
 
     def report_backup(self, store: Json) -> Json:
-        """Warn if the last backup has failed. Older agents do not report its result."""
+        """Warn if the last backup has failed."""
         found = {key.lower(): store[key] for key in ("Name", "Kind", "Method", "Problem", "Excluded")}
         if last := store.get("LastBackup"):
             found["last"] = {name: last[key] for name, key in LAST_BACKUP.items()}
@@ -87,7 +84,7 @@ class StackModule:
         return {**{key.lower(): value for key, value in report.items()}, "groups": groups}
 
     def apply(self) -> Json:
-        level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        _client.require_manager(self.client)
         state = self.params["state"]
         if self.params["deployment"] is not None and (
             state != "rolled_back" or self.params["deployment"] < 1
@@ -100,11 +97,6 @@ class StackModule:
                 raise Invalid(option, f"needs state: {' or '.join(states)}")
         if state == "absent":
             return self.remove_with_volumes() if self.params["remove_volumes"] else self.absent()
-        if level < ROLLBACK_LEVEL and (state == "rolled_back" or self.params["rollback_on_failure"]):
-            raise Invalid(
-                "state" if state == "rolled_back" else "rollback_on_failure",
-                "needs feature level 8: upgrade all managers",
-            )
         if self.params["resume"]:
             return self.resumed()
         if state == "rolled_back":
@@ -129,9 +121,6 @@ class StackModule:
         return self.report(self.client.call("POST", self.path + "/rollback", body=body))
 
     def remove_with_volumes(self) -> Json:
-        if not _older_agents.is_current(self.client):
-            raise Invalid("remove_volumes", "needs feature level 12: upgrade all managers")
-
         def send(method: str, target: str, body: Json | None = None) -> Any:
             return self.client.call(method, target, body=body)
 
@@ -189,7 +178,7 @@ class StackModule:
 
     def resumed(self) -> Json:
         """An earlier run has made the change, and this one goes on waiting."""
-        if set(self.params["resume"]) - {"deployment", "change", "log", "retry", "upgrading"} != {"changed"}:
+        if set(self.params["resume"]) - {"deployment", "change", "log", "upgrading"} != {"changed"}:
             raise Invalid("resume", "must be a value that an earlier run of this module has returned")
         result = {"changed": False, "changes": []}
         # Before 2.22, ansible-core has masked the parts of these names that equal a secret.
@@ -262,17 +251,11 @@ class StackModule:
         )
 
     def list_retried(self, spec: Json, answer: Json) -> list[str]:
-        """Return the failed services that are tried again. For an older swarm, this begins their retry."""
+        """Return the failed services that are tried again."""
         unchanged = {one["Name"] for one in spec.get("Services") or ()} - {
             one["Name"] for one in answer["Changes"] if one["Kind"] == "service"
         }
-        if "Retried" in answer:
-            return [name for name in answer["Retried"] if name in unchanged]
-        return (
-            self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
-            if unchanged
-            else []
-        )
+        return [name for name in answer["Retried"] if name in unchanged]
 
     def build_request(self, spec: Json, project: Json) -> Json:
         body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
@@ -323,11 +306,8 @@ class StackModule:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
             change = answer.get("Change", "")
             if self.params["detach"]:
-                return dict(
-                    result,
-                    services=self.services(),
-                    resume=dict(build_resume(changed, deployment, change), **self.recovery.save()),
-                )
+                resume = build_resume(changed, deployment, change)
+                return dict(result, services=self.services(), resume=resume)
             result["services"] = self.settle(changed, result, deployment, change)
         return result
 
@@ -371,20 +351,19 @@ class StackModule:
     def time_out(self, result: Json, progress: str, resume: Json, log: str = "") -> None:
         awaited = "stack {} has converged: {}".format(self.params["name"], progress)
         self.fail(
-            dict(result, awaited=awaited, resume=dict(resume, **self.recovery.save())),
+            dict(result, awaited=awaited, resume=resume),
             "timed out (wait_timeout) waiting until " + awaited + log,
         )
 
     def settle(self, changed: Collection[str], result: Json, deployment: int, change: str) -> list[Json]:
-        """Wait for the outcome, and return the services. ``change`` identifies it, except on older agents."""
-        stack, log = None, (self.params["resume"] or {}).get("log", "")
-        pending, failures, left_s = self.recovery.wait_for_outcomes(self.params["wait_timeout"])
-        if pending:
-            self.time_out(result, pending, build_resume(changed, deployment, change))
-        if change:
-            stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), left_s, log)
-        if not stack:
-            return self.settle_without_outcome(changed, result, deployment, build_resume(changed, deployment))
+        """Wait for the outcome of ``change``, and return the services."""
+        if not change:  # a rollback that changes nothing
+            return self.services()
+        stack, log = _change.wait(
+            lambda query: self.fetch(dict(query, change=change)),
+            self.params["wait_timeout"],
+            (self.params["resume"] or {}).get("log", ""),
+        )
         outcome = stack["Outcome"]
         if outcome["State"] == "pending":
             own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
@@ -396,19 +375,10 @@ class StackModule:
             )
             self.time_out(result, progress or "its new tasks are being monitored", resume, log)
         self.warn(
-            [
-                text
-                for s in stack["Services"]
-                if s["Name"] in outcome["Services"]
-                for text in s.get("Warnings", ())
-            ]
+            [text for s in stack["Services"] if s["Name"] in outcome["Services"] for text in s["Warnings"]]
         )
         if outcome["State"] != "succeeded":
             self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
-        for name in sorted(
-            failures.keys() & set(outcome["Services"])
-        ):  # an older swarm's outcome omits a later run of a job
-            self.fail(dict(result, reason=failures[name]["Reason"]), failures[name]["Message"])
         others = [
             s
             for s in stack["Services"]
@@ -417,22 +387,6 @@ class StackModule:
         if others:
             self.module.warn("not part of this change: " + _change.format_progress(others))
         return list(stack["Services"])
-
-    def settle_without_outcome(
-        self, changed: Collection[str], result: Json, deployment: int, resume: Json
-    ) -> list[Json]:
-        state, text, services = _older_agents.wait_for_stack(
-            self.fetch,
-            changed,
-            deployment,
-            self.params["wait_timeout"],
-            is_rollback=self.params["state"] == "rolled_back",
-        )
-        if state == "failed":
-            self.fail(result, "the stack cannot converge: " + text)
-        if state == "waiting":
-            self.time_out(result, text, resume)
-        return services
 
 
 def check_only(params: Json) -> None:
@@ -444,7 +398,7 @@ def check_only(params: Json) -> None:
 
 
 def build_consent(params: Json) -> Json:
-    """Return the request's fields for the options that are used, because older agents reject them."""
+    """Return the request's fields for the options that are used."""
     check_only(params)
     fields = {"AllowEmpty": params["allow_empty"], "SendFiles": params["send_files"], "Only": params["only"]}
     return {name: values for name, values in fields.items() if values}

@@ -3,21 +3,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
 Json = dict[str, Any]
 
 
-def fetch_plan(
-    client: Client, request: Json, stored: Mapping[str, Json], refused: Collection[str] = ()
-) -> Json:
-    """Return the ``Stops``, ``Steps`` and ``Conflicts``. The last two arguments are for an older swarm."""
-    if not _older_agents.is_current(client):
-        return _older_agents.plan_services(request, stored, refused)
+def fetch_plan(client: Client, request: Json) -> Json:
+    """Return the ``Stops``, ``Steps`` and ``Conflicts``."""
     return dict(client.call("POST", "/swarm-agent/services/plan", body=request))
 
 

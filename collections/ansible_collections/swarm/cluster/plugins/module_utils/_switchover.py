@@ -16,7 +16,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import AVAILABILITY_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._volumes import Json
 
-LEVEL = 12
 ABANDONED_S = 60  # a run that is still active takes its drained host down sooner
 ADVICE = (
     "See swarmctl doctor. To stop the tasks during maintenance instead, "
@@ -36,8 +35,6 @@ class StandbySwitcher:
 
     def run(self) -> list[str]:
         """Return the volumes that have moved, once every group has a current standby again."""
-        if self._volumes.level < LEVEL:
-            return []
         if self._module.check_mode:
             return self._predict()
         while owned := self._list_owned(self._wait_for_standbys()):

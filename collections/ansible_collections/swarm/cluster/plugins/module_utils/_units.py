@@ -6,11 +6,8 @@ from __future__ import annotations
 import re
 
 from ansible.module_utils.common.warnings import warn
-
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h)")
-_NANOSECONDS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
-_BYTES = re.compile(r"(\d+(?:\.\d+)?)\s*(?:([kmgt])i?)?b?", re.IGNORECASE)
-_FACTOR = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}
+from ansible_collections.swarm.cluster.plugins.module_utils._durations import parse_duration
+from ansible_collections.swarm.cluster.plugins.module_utils._sizes import parse_size
 
 
 class Invalid(Exception):
@@ -24,32 +21,18 @@ class Invalid(Exception):
 def nanoseconds(value, path):
     """``1m30s``, ``500ms`` or a bare number of seconds."""
     text = str(value).strip()
-    if re.fullmatch(r"\d+(\.\d+)?", text):
-        return round(float(text) * 10**9)
-    pieces = _DURATION.findall(text)
-    if not pieces or "".join(n + unit for n, unit in pieces) != text:
-        raise Invalid(path, "%r is not a duration; write it like 500ms, 10s or 1m30s" % value)
-    return sum(round(float(number) * _NANOSECONDS[unit]) for number, unit in pieces)
-
-
-def duration(value):
-    """Nanoseconds as people write them: C(1m30s). Not rounded."""
-    if not value:
-        return "0s"
-    parts = []
-    for unit in ("h", "m", "s", "ms", "us", "ns"):
-        count, value = divmod(value, _NANOSECONDS[unit])
-        if count:
-            parts.append("%d%s" % (count, unit))
-    return "".join(parts)
+    try:
+        return parse_duration(text + "s" if re.fullmatch(r"\d+(\.\d+)?", text) else text)
+    except ValueError as error:
+        raise Invalid(path, str(error)) from None
 
 
 def size(value, path):
     """``512M``, ``64MiB`` or a bare number of bytes; K, M and G are powers of 1024, as Docker reads them."""
-    match = _BYTES.fullmatch(str(value).strip())
-    if not match:
-        raise Invalid(path, "%r is not a size; write it like 512M or 2G" % value)
-    return round(float(match.group(1)) * _FACTOR[(match.group(2) or "").lower()])
+    try:
+        return parse_size(str(value).strip(), round)
+    except ValueError as error:
+        raise Invalid(path, str(error)) from None
 
 
 def nano_cpus(value, path):

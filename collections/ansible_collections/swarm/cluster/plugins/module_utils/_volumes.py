@@ -16,7 +16,6 @@ Json = dict[str, Any]
 PATH = "/swarm-agent/volumes"
 ARGUMENTS = dict(_client.ARGUMENTS, wait_timeout={"type": "int", "default": 3600})
 STACK_ARGUMENTS = {"stack": {"type": "str"}, "partial": {"type": "bool", "default": False}}
-LEVEL = 5
 POLL_S = 0.5
 
 
@@ -27,21 +26,16 @@ def build_path(name: str) -> str:
 class VolumeClient:
     """``changed``: the volumes on which an operation has succeeded, or would start in check mode."""
 
-    def __init__(self, module: AnsibleModule) -> None:
+    def __init__(self, module: AnsibleModule, *, any_release: bool = False) -> None:
         self.module = module
         self.client = _client.Client.of(module)
-        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        _client.require_manager(self.client, any_release)
         self.changed: list[str] = []
         self.details: Json = {}  # more keys of the module's result
         self.results: Json = {}  # of the finished operations, by volume
         for option in ("name", "stack"):
             if module.params.get(option) == "":
                 raise ApiError(f"{option} is empty")
-        if module.params.get("name") and self.level < LEVEL:
-            raise ApiError(
-                f"the swarm is at feature level {self.level}, not {LEVEL}: run the playbook "
-                "swarm.cluster.upgrade"
-            )
 
     def apply(
         self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool
@@ -77,21 +71,29 @@ class VolumeClient:
             self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
         return result
 
-    def list_backed_up(self, is_selected: Callable[[Json], bool] = bool) -> list[Json]:
-        """Return the volumes with backup labels. ``is_selected`` takes a place where ``stack`` has data."""
-        volumes = self.client.get(PATH) if self.level >= LEVEL else []
+    def list_all(self) -> list[Json]:
+        """Return the volumes. The backup before an upgrade may meet a swarm that does not track any."""
+        try:
+            return list(self.client.get(PATH))
+        except ApiError as error:
+            if error.status not in (404, 501):
+                raise
+            return []
+
+    def list_backed_up(self) -> list[Json]:
+        """Return the volumes with backup labels, of the whole swarm or of ``stack``."""
+        volumes = [volume for volume in self.list_all() if volume.get("Backup")]
         if (stack := self.module.params.get("stack")) is not None:
             stores = self.client.get(f"/swarm-agent/stacks/{quote(stack, safe='')}").get("Backups") or ()
-            selected = list(filter(is_selected, stores))
             text = "{Kind} {Name} has no backup, because {Problem}"
-            self.check_coverage([text.format_map(one) for one in selected if one["Problem"]])
+            self.check_coverage([text.format_map(one) for one in stores if one["Problem"]])
             if not any(one["Method"] for one in stores):
                 raise ApiError(
                     f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file"
                 )
-            names = {one["Volume"] for one in selected if one["Method"]}
+            names = {one["Volume"] for one in stores if one["Method"]}
             volumes = [volume for volume in volumes if volume["Name"] in names]
-        return list(filter(None, (self.wait_for_lookup(volume) for volume in volumes if volume["Backup"])))
+        return list(filter(None, map(self.wait_for_lookup, volumes)))
 
     def check_coverage(self, problems: list[str]) -> None:
         """Fail for data without backups, or only warn of it with the option ``partial``."""

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents, _succession
+from ansible_collections.swarm.cluster.plugins.module_utils import _succession
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import Entry, EntryRun
@@ -34,7 +34,6 @@ class Plan:
         self._connection = connection
         self._renewed: frozenset[Key] = frozenset()
         self._problems: list[str] = []
-        self._deferred: set[Key] = set()
         self._order: dict[str, int] = {}
         self.objects = objects
         self.runs: list[EntryRun] = []
@@ -59,7 +58,6 @@ class Plan:
         """Get the leader's plan, and check each entry again without the services that make room for it."""
         if self.is_unchanged and not prunable:
             return
-        is_current = _older_agents.is_current(client)
         try:
             answer = self._fetch_plan(client, dropped, prunable)
         except ApiError as error:
@@ -80,15 +78,13 @@ class Plan:
             replaced, followed = self._find_services(step["Replaces"]), self._find_services(step["Follows"])
             self.stops += [one for one in replaced if one in users]
             self.replaced[run.entry.key] = [one for one in replaced if one not in users]
-            if is_current and (replaced or followed):
+            if replaced or followed:
                 self.runs[positions[step["Entry"]]] = self._try(run.entry, [*replaced, *followed])
                 self.is_unchanged = False
-            elif _older_agents.is_deferred(run.conflicts, step["Follows"]):
-                self._deferred.add(run.entry.key)
 
     def _fetch_plan(self, client: Client, dropped: list[SwarmObject], prunable: list[SwarmObject]) -> Json:
         runs = [run for run in self.runs if run.specs]
-        stored = {one.name: one.spec for one in self.objects.values() if one.kind == "service"}
+        stored = [one.name for one in self.objects.values() if one.kind == "service"]
         request = {
             "Entries": [
                 {
@@ -102,7 +98,7 @@ class Plan:
             "Dropped": [one.name for one in dropped],
             "Prunable": [one.name for one in prunable],
         }
-        return _succession.fetch_plan(client, request, stored, {run.entry.label for run in runs if run.error})
+        return _succession.fetch_plan(client, request)
 
     def _find_services(self, names: list[str]) -> list[SwarmObject]:
         return [self.objects[key] for name in names if (key := ("service", name.lower())) in self.objects]
@@ -165,13 +161,11 @@ class Plan:
         used |= {key for key in run.missing if self._is_final or key[0] != "backup target"}
         if missing := sorted(used - available):
             return f"needs the {' and the '.join(map(' '.join, missing))}, which is not declared"
-        if run.error and run.entry.key not in self._deferred:
+        if run.error:
             return run.error
         existing = {key for key in self.members[run.entry.key] if key[0] == "service" and key in self.objects}
         if run.entry.is_absent or run.entry.params["adopt"] or existing <= record.owned.keys():
             return ""
-        if run.error:
-            return "exists, but was not created from this list: set adopt: true to replace its specification"
         return rules.find_adoption_problem(
             run.entry.kind, run.result, {key[1] for key in existing.difference(record.owned)}
         )

@@ -93,7 +93,7 @@ def store_in_target(module, client, level):
 
 def run(module):
     client = _client.Client.of(module)
-    info = _client.require_manager(client)
+    info = _client.require_manager(client, any_release=True)
     if module.params["path"] is None:
         return store_in_target(module, client, info["Swarm"].get("FeatureLevel", 1))
     if module.check_mode:

@@ -29,7 +29,7 @@ options:
       - V(inspect) returns the obstacles. It fails only for those that the rest of the run cannot remove.
       - V(remove) starts the removal, and waits for its end.
       - V(rescue) does the same for the O(absent) nodes that are up, if they have data and all of it can move.
-        Otherwise, and below feature level 12, it changes nothing. It is cancelled if it keeps failing.
+        Otherwise it changes nothing. It is cancelled if it keeps failing.
       - V(prune) removes the O(lost) workers that have been down for O(down_for), and have no data.
       - V(report) returns the losses of the last lost nodes that were removed.
       - V(cancel) keeps the O(absent) nodes in the swarm.
@@ -97,7 +97,7 @@ removed:
   elements: str
 kept:
   description: The IDs of the nodes that are due, but stay because of their data or an obstacle.
-  returned: when O(step=prune), from feature level 12
+  returned: when O(step=prune)
   type: list
   elements: str
   version_added: 0.11.0
@@ -119,15 +119,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils._private_options imp
 
 Json = dict[str, Any]
 PATH = "/swarm-agent/departures"
-LEVEL = 12
 POLL_S = 0.5
 UNKNOWN_TIMEOUT_S = 120
 # No joining host and no deployment removes these obstacles.
 FINAL_CODES = ("node-up", "node-down")
-TOO_OLD = (
-    f"their removal needs feature level {LEVEL} and a leader with version 0.11. Run the playbook "
-    "swarm.cluster.upgrade"
-)
 CONTINUES = (
     "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, "
     "remove the hosts' swarm_node_state and run the playbook swarm.cluster.site"
@@ -147,20 +142,9 @@ class DepartureModule:
     def run(self) -> Json:
         if self.params["resume"]:
             return self.wait(self.params["resume"])
-        level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
-        if level >= LEVEL:
-            result: Json = getattr(self, self.params["step"])()
-            return result
-        if self.params["step"] == "prune":
-            self.module.warn(f"Unlisted nodes stay: {TOO_OLD}")
-        if self.params["step"] in ("rescue", "prune", "report", "cancel"):
-            return {"changed": False, "removed": []}
-        raise ApiError(
-            f"no node was removed: swarm_node_state needs feature level {LEVEL}, and the swarm has {level}. "
-            "Unset it, and run the playbook swarm.cluster.upgrade without swarm_agent_feature_level. A dead "
-            "host prevents the upgrade: recover its data, and remove its node with the playbook "
-            "swarm.cluster.scale -e cluster_remove=NODE"
-        )
+        _client.require_manager(self.client)
+        result: Json = getattr(self, self.params["step"])()
+        return result
 
     def plan(self, *, assume: bool) -> Json:
         body = {"Absent": self.absent, "Lost": self.lost, "Assume": self.params["joining"] if assume else []}
@@ -219,9 +203,6 @@ class DepartureModule:
             return False
         view = self.client.call("POST", PATH, {"plan": "1"}, {"Lost": [node["ID"]]})
         own = next(one for one in view["Nodes"] if one["ID"] == node["ID"])
-        if "Data" not in own:
-            self.module.warn(f"Unlisted nodes stay: {TOO_OLD}")
-            return False
         if own["DownSeconds"] is None or own["DownSeconds"] < seconds:
             return False
         reasons = [f"it may have data in {', '.join(own['Data'])}"] if own["Data"] else []

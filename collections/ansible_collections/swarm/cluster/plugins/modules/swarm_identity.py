@@ -89,7 +89,6 @@ changes:
   sample: ["support: role: viewer -> deployer"]
 """
 
-import time
 from typing import Any
 from urllib.parse import quote
 
@@ -99,9 +98,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _out
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 PATH = "/swarm-agent/identities"
-LEVEL = 8
 OWNER_LEVEL = 15
-LEVEL_TIMEOUT_S = 15
 OPTIONS = {
     "state": {"type": "str", "choices": ["present", "revoked", "absent"]},
     "role": {"type": "str", "choices": ["viewer", "deployer", "admin"]},
@@ -136,16 +133,6 @@ def find_shared_keys(wanted: dict[str, dict[str, Any]]) -> dict[str, str]:
             if (first := holders.setdefault(tuple(key.split()[:2]), name)) != name:
                 shared[name] = first
     return shared
-
-
-def wait_for_level(client: _client.Client) -> int:
-    """Return the feature level, which rises shortly after the last manager's upgrade."""
-    deadline = time.monotonic() + LEVEL_TIMEOUT_S
-    while (level := _client.require_manager(client)["Swarm"].get("FeatureLevel", 1)) < LEVEL:
-        if time.monotonic() > deadline:
-            raise _client.ApiError(f"identities need feature level {LEVEL}: upgrade all managers", 501)
-        time.sleep(0.5)
-    return int(level)
 
 
 def locate(name: str) -> str:
@@ -209,7 +196,7 @@ def settle(module: AnsibleModule) -> dict[str, Any]:
         raise _client.ApiError("the name of an identity is empty")
     if module.params["owner"] is not None:
         _workload_record.check_owner(module.params["owner"])
-    level = wait_for_level(client)
+    level = _client.require_manager(client)["Swarm"]["FeatureLevel"]
     owner = module.params["owner"] if level >= OWNER_LEVEL else None
     found = {one["Name"]: one for one in client.get(PATH)}
     unlisted = [one for name, one in found.items() if name not in wanted]

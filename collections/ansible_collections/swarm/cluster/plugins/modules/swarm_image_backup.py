@@ -85,7 +85,7 @@ HOLD_TIMEOUT_S = 120
 
 
 def list_uploaded(client: _client.Client) -> list[Json]:
-    if _client.require_manager(client)["Swarm"].get("FeatureLevel", 1) < LEVEL:
+    if _client.require_manager(client, any_release=True)["Swarm"].get("FeatureLevel", 1) < LEVEL:
         return []
     return [image for image in client.get(IMAGES) if image["Repository"].startswith("swarm.internal/")]
 

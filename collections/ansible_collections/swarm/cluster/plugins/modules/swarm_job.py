@@ -110,7 +110,7 @@ tasks:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _job_output, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _job_output, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
@@ -121,7 +121,7 @@ class RunReplaced(Exception):
 
 
 class JobRun:
-    """The run that the module has started. ``iteration``: its number; None if the agent is too old to return it."""
+    """The run that the module has started. ``iteration``: its number."""
 
     def __init__(self, client, job_id, iteration):
         self.client = client
@@ -130,26 +130,18 @@ class JobRun:
 
     def wait(self, timeout):
         try:
-            verdict = self.wait_for_outcome(timeout)
-            return verdict or _converge.wait(self.client, self.id, timeout, {}, scheduled=True, check=self.check)[0]
+            return self.wait_for_outcome(timeout)
         except RunReplaced as replaced:
             return self.judge_replaced(*replaced.args)
 
     def check(self):
-        """Return the job, or raise RunReplaced. What was read before this call belongs to the module's run."""
+        """Raise RunReplaced if another run has begun. What was read before this call belongs to the module's run."""
         job = self.client.get("/services/" + self.id)
-        current = get_iteration(job["JobStatus"])
-        if self.iteration is None:
-            self.iteration = current
-        if current != self.iteration:
+        if get_iteration(job["JobStatus"]) != self.iteration:
             raise RunReplaced(job)
-        return job
 
     def wait_for_outcome(self, timeout):
-        """None with an older agent."""
         self.check()
-        if not _change.find_revision(self.client, self.id):
-            return None
 
         def fetch(query):
             found = _change.fetch_progress(self.client, self.id, run=self.iteration, **query)
@@ -157,33 +149,33 @@ class JobRun:
             return found
 
         progress, log = _change.wait(fetch, timeout)
-        if not progress:
-            return None
         state = _change.to_verdict_state(progress)
-        return _converge.Verdict(state, _change.format_count(progress) if state == "done" else _change.format_state(progress) + log)
+        return _change.Verdict(state, _change.format_count(progress) if state == "done" else _change.format_state(progress) + log)
 
     def judge_replaced(self, job):
         """The run may have completed just before the next one began."""
         tasks = self.client.get("/tasks", {"filters": {"service": {self.id: True}}}) or ()
         own = [task for task in tasks if get_iteration(task) == self.iteration]
-        verdict = _converge.judge(job, own, self.client.get("/nodes"), scheduled=True)
-        if verdict.state == "done":
-            return verdict
-        return _converge.Verdict("failed", "run %d was superseded by run %d" % (self.iteration, get_iteration(job["JobStatus"])))
+        complete, wanted = count_completions(job, own, self.client.get("/nodes"))
+        if complete >= max(wanted, 1):
+            return _change.Verdict("done", "%d of %d tasks are complete" % (complete, wanted))
+        return _change.Verdict("failed", "run %d was superseded by run %d" % (self.iteration, get_iteration(job["JobStatus"])))
+
+
+def count_completions(job, tasks, nodes):
+    """Return how many slots of a run are complete, and how many have to be. A global job has one on each node that is up."""
+    replicated = job["Spec"]["Mode"].get("ReplicatedJob")
+    down = {node["ID"] for node in nodes if node["Status"]["State"] == "down"}
+    counted = [task for task in tasks if task.get("NodeID") not in down and task["DesiredState"] != "remove"]
+    key = "NodeID" if replicated is None else "Slot"
+    complete = len({task.get(key) for task in counted if task["Status"]["State"] == "complete"})
+    if replicated is None:
+        return complete, len({task.get(key) for task in counted})
+    return complete, replicated.get("TotalCompletions") or replicated.get("MaxConcurrent") or 1
 
 
 def get_iteration(owner):
     return (owner.get("JobIteration") or {}).get("Index", 0)
-
-
-def predict(client, path, query):
-    """Return or raise what the request would. None with an older agent, which refuses no run."""
-    try:
-        return client.call("POST", _client.DRY_RUN + path, query)
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        return None
 
 
 def run(module):
@@ -200,17 +192,17 @@ def run(module):
         raise Invalid("name", "service %s is not a job" % name)
     query = {"force": "1"} if module.params["force"] else None
     path = "/swarm-agent/services/%s/run" % found[0]["ID"]
-    started = predict(client, path, query) if module.check_mode else client.call("POST", path, query)
-    for warning in started["Warnings"] if started else ():  # released agents send no body
+    started = client.change("POST", path, query)
+    for warning in started["Warnings"]:
         module.warn(warning)
     if module.check_mode or not module.params["wait"]:
         return {"changed": True}
-    job_run = JobRun(client, found[0]["ID"], (started or {}).get("Iteration"))
+    job_run = JobRun(client, found[0]["ID"], started["Iteration"])
     try:
         verdict = job_run.wait(module.params["wait_timeout"])
     except ApiError as error:
         cause = "the run was superseded by the removal of the job" if error.status == 404 else str(error)
-        verdict = _converge.Verdict("failed", cause)
+        verdict = _change.Verdict("failed", cause)
     output = {}
     if module.params["output"]:
         output = _job_output.collect(client, job_run.id, job_run.iteration, module.warn, succeeded=verdict.state == "done")

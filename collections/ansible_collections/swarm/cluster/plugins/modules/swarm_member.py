@@ -197,6 +197,7 @@ class MemberModule:
         action = "join" if self.params["remote_addrs"] else "init"
         if self.module.check_mode:
             return self.result(action, swarm)
+        _client.require_release(self.client)
         if action == "join" and not self.params["join_token"]:
             raise ApiError("joining needs a join_token (docker swarm join-token worker, on a manager)")
         try:

@@ -128,12 +128,10 @@ class NodeModule:
         self.module = module
         self.params = module.params
         self.client = _client.Client.of(module)
-        self.level = 1
 
     def run(self):
         labels = text_map(self.params["labels"], "labels") if self.params["labels"] is not None else None
         info = _client.require_manager(self.client)
-        self.level = info["Swarm"].get("FeatureLevel", 1)
         who = self.params["node"] or info["Swarm"]["NodeID"]
         if self.params["state"] == "absent":
             return _client.undisturbed(lambda: self.absent(who))
@@ -223,12 +221,11 @@ class NodeModule:
         # Also if it was drained before: an earlier run may not have waited to the end.
         if self.params["availability"] != "drain" or node["Status"]["State"] != "ready":
             return None
-        if self.level >= _maintenance.MANAGED_VOLUME_LEVEL:
-            for volume in self.client.get("/swarm-agent/volumes"):
-                if volume["OwnerID"] == node["ID"] and _maintenance.moves_on_drain(volume, node):
-                    errors = [r["Error"] for r in volume["Results"] if r["Kind"] == "move" and r["Error"]]
-                    cause = " (last attempt: %s)" % errors[0] if errors else ""
-                    return "volume %s has moved%s" % (volume["Name"], cause)
+        for volume in self.client.get("/swarm-agent/volumes"):
+            if volume["OwnerID"] == node["ID"] and _maintenance.moves_on_drain(volume, node):
+                errors = [r["Error"] for r in volume["Results"] if r["Kind"] == "move" and r["Error"]]
+                cause = " (last attempt: %s)" % errors[0] if errors else ""
+                return "volume %s has moved%s" % (volume["Name"], cause)
         tasks = self.client.get("/tasks", {"filters": {"node": {node["ID"]: True}}}) or ()
         left = [t for t in tasks if t["Status"]["State"] in LIVE]
         if not left:

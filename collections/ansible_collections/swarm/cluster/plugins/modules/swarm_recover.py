@@ -126,6 +126,7 @@ def run(module):
         raise ApiError("the host is in a swarm and cannot take part in it (its state is %s); let it leave first" % state)
     if module.check_mode:
         return {"changed": True, "node_id": ""}
+    _client.require_release(client)
     words = ["recover", "--key-file", module.params["key_file"] or _swarmctl.STDIN]
     for option in ("advertise_addr", "listen_addr", "data_path_addr"):
         if module.params[option]:

@@ -42,7 +42,7 @@ options:
       - Whether the service should exist.
       - V(rolled_back) returns it to O(revision), or else to its previous specification unless its last change was a rollback.
       - V(stopped), V(started) and V(restarted) act on an existing service, as C(swarmctl stop), C(start) and C(restart) do. They take none
-        of its settings, and return only RV(changes). They were added in 0.10.0, and need feature level 12.
+        of its settings, and return only RV(changes).
       - A stopped service keeps its data and its count. V(present) starts it again.
     type: str
     choices: [present, absent, rolled_back, started, stopped, restarted]
@@ -80,17 +80,6 @@ options:
     description:
       - The RV(resume) value of a run that timed out or did not wait, with the same other options. The module then only waits and changes nothing.
     type: dict
-  constraints:
-    description: Deprecated. Use O(placement.constraints).
-    type: list
-    elements: str
-  preferences:
-    description: Deprecated list of spread keys. Use O(placement.preferences).
-    type: list
-    elements: str
-  max_replicas_per_node:
-    description: Deprecated. Use O(placement.replicas_max_per_node).
-    type: int
 seealso:
   - module: swarm.cluster.swarm_service_info
     description: Read the state of a service and its tasks.

@@ -45,8 +45,8 @@ services:
   description:
     - The services, ordered by name. C(tasks) are those of the current specification.
     - C(converged) is true if all tasks run that specification, none is in a crash loop, and no update is in progress or paused.
-    - C(serving) is true if all tasks, of any specification, have run steadily for ten seconds. With older agents it equals C(converged).
-    - C(status) is the state that C(swarmctl stack ps) and the dashboard show, such as V(healthy) or V(crash loop). Agents before 0.10.0 provide none.
+    - C(serving) is true if all tasks, of any specification, have run steadily for ten seconds.
+    - C(status) is the state that C(swarmctl stack ps) and the dashboard show, such as V(healthy) or V(crash loop).
   returned: success
   type: list
   elements: dict
@@ -54,23 +54,20 @@ services:
     "state_text": "3 of 3 tasks run"}]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 BATCH = 50  # ids in one URL
 
 
-def fetch_progress(client, services):
-    """Return the manager's view of the services, by name. Those are missing that it cannot classify."""
-    found = {}
-    for start in range(0, len(services), BATCH):
-        ids = ",".join(service["ID"] for service in services[start : start + BATCH])
-        try:
-            found.update((one["Name"], one) for one in client.get("/swarm-agent/progress", {"services": ids}) if "Serving" in one)
-        except _client.ApiError as error:
-            if error.status not in (404, 501):  # an older agent, or a service was just removed
-                raise
-    return found
+def fetch_progress(client, ids):
+    """Return the manager's view of the services, without those that have just been removed."""
+    try:
+        return client.get("/swarm-agent/progress", {"services": ",".join(ids)})
+    except _client.ApiError as error:
+        if error.status != 404:
+            raise
+    return [one for id_ in ids for one in fetch_progress(client, [id_])] if len(ids) > 1 else []
 
 
 def describe(progress):
@@ -86,26 +83,21 @@ def describe(progress):
     return {"converged": converged, "serving": progress["Serving"], "state_text": "%s; %s" % (count, cause) if cause else count}
 
 
-def judge(service, tasks, nodes):
-    """For older agents."""
-    verdict = _converge.judge(service, tasks, nodes)
-    return {"converged": verdict.state == "done", "serving": verdict.state == "done", "state_text": verdict.text}
-
-
 def look(client, name):
     filters = {"filters": {"name": {name: True}}} if name else None
     nodes = client.get("/nodes")
     names = {n["ID"]: n["Description"]["Hostname"] for n in nodes}
     services = [s for s in client.get("/services", filters) or () if not name or s["Spec"]["Name"] == name]
-    progress = fetch_progress(client, services)
+    ids = [service["ID"] for service in services]
+    progress = {one["Name"]: one for start in range(0, len(ids), BATCH) for one in fetch_progress(client, ids[start : start + BATCH])}
     found = []
     for service in sorted(services, key=lambda s: s["Spec"]["Name"]):
+        own = progress.get(service["Spec"]["Name"])
+        if own is None:
+            continue
         wanted = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
         tasks = client.get("/tasks", {"filters": wanted}) or []
-        own = progress.get(service["Spec"]["Name"])
-        state = describe(own) if own else judge(service, tasks, nodes)
-        if own and "Status" in own:
-            state["status"] = own["Status"]["State"]
+        state = dict(describe(own), status=own["Status"]["State"])
         found.append(dict(state, service=service, tasks=[dict(task, NodeName=names.get(task.get("NodeID"))) for task in tasks]))
     return found
 

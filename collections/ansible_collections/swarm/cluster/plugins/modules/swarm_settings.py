@@ -27,7 +27,6 @@ options:
   acme:
     description:
       - The ACME account that obtains the certificates of HTTPS routes. It replaces the existing settings.
-      - Needs feature level 8.
     type: dict
     version_added: 0.6.0
     suboptions:
@@ -66,18 +65,16 @@ options:
       - Backup targets by name, for the service label C(swarm-agent.volume.backup.target). They replace the existing ones.
       - Each has C(repository) and C(secret), and optionally C(env_secret), C(schedule), C(timezone), C(keep) and C(timeout), with the values of the
         service labels of these names. The secrets must exist before a service uses the target.
-      - C(verify) is the time between verifications of the newest backup, such as V(720h), or V(off) in quotes. It is a week by default,
-        and needs feature level 10.
+      - C(verify) is the time between verifications of the newest backup, such as V(720h), or V(off) in quotes. It is a week by default.
       - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule),
         which is required, and after changes.
-      - Needs feature level 6.
     type: dict
     version_added: 0.4.0
   defaults:
     description:
       - Whether the Compose file of a new stack has the meaning of Docker Compose (V(recommended)) or of Docker Swarm (V(docker)).
         Deployed stacks keep theirs. The safety of data does not depend on it.
-      - With V(recommended), for example, a service without C(restart) can finish, and C(privileged) works. It needs feature level 11.
+      - With V(recommended), for example, a service without C(restart) can finish, and C(privileged) works.
     type: str
     choices: [recommended, docker]
     version_added: 0.9.0
@@ -106,13 +103,12 @@ options:
   notification_urls:
     description:
       - Receivers of notifications, as Apprise URLs by name. They replace the existing ones.
-      - Needs feature level 7.
     type: dict
     version_added: 0.5.0
   notification_heartbeat_url:
     description:
       - URL that the leader requests every minute, for a service that alerts when the requests stop.
-      - An empty string removes it. Needs feature level 7.
+      - An empty string removes it.
     type: str
     version_added: 0.5.0
   stack_policies:
@@ -120,10 +116,9 @@ options:
       - Policies of restricted stacks, by the stack's name. They replace the existing ones.
       - Each may have the lists C(images), C(hosts), C(ports), C(networks), C(secrets), C(configs), C(volumes), C(bind_mounts), C(backup_targets)
         and C(constraints), the dictionary C(labels), and the quota C(max_tasks), C(max_memory) and C(max_cpus).
-      - The list C(allow) lets the stack's deployers use V(run), V(exec) and V(backup). It needs feature level 10.
+      - The list C(allow) lets the stack's deployers use V(run), V(exec) and V(backup).
       - With V(shared-volumes) in C(allow), the stack's labels may act on volumes that other stacks use.
-      - The quotas C(max_pids), C(max_networks), C(max_addresses), C(max_routes) and C(max_certificates) need feature level 10.
-      - Nothing is changed if an existing object would violate a policy. Needs feature level 8.
+      - Nothing is changed if an existing object would violate a policy.
     type: dict
     version_added: 0.6.0
   task_history_retention_limit:
@@ -133,14 +128,14 @@ options:
   trusted_fronts:
     description:
       - Addresses and subnets of the CDNs and load balancers whose C(X-Forwarded-For) and C(X-Forwarded-Proto) the proxy accepts.
-      - They replace the existing ones. Needs feature level 10.
+      - They replace the existing ones.
     type: list
     elements: str
     version_added: 0.8.0
   trusted_fronts_proxy_protocol:
     description:
       - Addresses and subnets of the load balancers that must use the PROXY protocol.
-      - They replace the existing ones. Needs feature level 10.
+      - They replace the existing ones.
     type: list
     elements: str
     version_added: 0.8.0
@@ -279,14 +274,6 @@ ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "r
 SWITCHES = {"encrypt_networks": _encryption.LABEL, "keep_images": "swarm-agent.keep-images"}
 RECOMMENDED = "swarm-agent.recommended-defaults"
 TARGET = "swarm-agent.backup-target."
-NOTIFICATIONS_LEVEL = 7
-POLICIES_LEVEL = 8
-QUOTAS_LEVEL = 10
-LATER_QUOTAS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
-ACME_LEVEL = 8
-FRONTS_LEVEL = 10
-DEFAULTS_LEVEL = 11
-LEVEL_TIMEOUT_S = 15
 
 
 def build_target_labels(targets):
@@ -408,27 +395,11 @@ def settle(module, client, result):
     raise AssertionError("fail_json does not return")
 
 
-def reach_level(client, level, what, is_needed):
-    """Return whether the swarm has a feature level. If it is needed, wait for it, and fail without it."""
-    deadline = time.monotonic() + LEVEL_TIMEOUT_S
-    while client.get("/info")["Swarm"].get("FeatureLevel", 1) < level:
-        if not is_needed:
-            return False
-        if time.monotonic() > deadline:  # it rises shortly after the last manager's upgrade
-            raise _client.ApiError("%s need feature level %d: upgrade all managers" % (what, level), 501)
-        time.sleep(0.5)
-    return True
-
-
 def declare_policies(module, client):
     """Return the changes. A stack without any key gets a policy that lists nothing."""
     policies = module.params["stack_policies"]
-    if policies is None or not reach_level(client, POLICIES_LEVEL, "stack policies", policies):
+    if policies is None:
         return []
-    if any(isinstance(policy, dict) and policy.get(key) for policy in policies.values() for key in LATER_QUOTAS):
-        reach_level(client, QUOTAS_LEVEL, "the quotas " + ", ".join(LATER_QUOTAS), True)
-    if any(isinstance(policy, dict) and policy.get("allow") for policy in policies.values()):
-        reach_level(client, QUOTAS_LEVEL, "policies with the key allow", True)
     body = {"Policies": {stack: {} if policy is None else policy for stack, policy in policies.items()}, "Replace": True}
     response = client.change("POST", "/swarm-agent/policies", body=body)
     for warning in response["Warnings"]:
@@ -438,7 +409,7 @@ def declare_policies(module, client):
 
 def configure_acme(client, acme):
     """Return the changes. The swarm compares the settings, because it never shows the binding's key."""
-    if acme is None or not reach_level(client, ACME_LEVEL, "certificates for routes", acme["directory"]):
+    if acme is None:
         return []
     names = {"directory": "Directory", "email": "Email", "ca_cert": "CACert", "eab_key_id": "EABKeyID", "eab_hmac_key": "EABHMACKey"}
     body = dict({name: acme[option] or "" for option, name in names.items()}, AgreeToTerms=acme["agree_to_terms"])
@@ -453,8 +424,6 @@ def configure_notifications(client, params):
     for position, url in enumerate((urls or {}).values(), 1):
         if not isinstance(url, str):
             raise Invalid("notification_urls", "must have one URL for each name, but entry %d does not" % position)
-    if not reach_level(client, NOTIFICATIONS_LEVEL, "notifications", urls or heartbeat_url):
-        return []
     body = {"Receivers": urls or {}, "Replace": urls is not None, "HeartbeatURL": heartbeat_url}
     return client.change("POST", "/swarm-agent/notifications", body=body)["Changes"]
 
@@ -464,7 +433,7 @@ def configure_fronts(module, client):
     params = module.params
     body = {"Headers": params["trusted_fronts"], "ProxyProtocol": params["trusted_fronts_proxy_protocol"]}
     body = {key: ranges for key, ranges in body.items() if ranges is not None}
-    if not body or not reach_level(client, FRONTS_LEVEL, "trusted fronts", any(body.values())):
+    if not body:
         return []
     response = client.change("POST", "/swarm-agent/trusted-fronts", body=body)
     for warning in response.get("Warnings", ()):
@@ -478,8 +447,6 @@ def apply(module):
     _client.require_manager(client)
     if module.params["resume"]:  # an earlier run has changed the root CA, and this one goes on waiting
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
-    if module.params["defaults"] == "recommended":
-        reach_level(client, DEFAULTS_LEVEL, "the recommended defaults", True)
     rotated = [option for option in ROTATE if module.params[option]]
     declared = configure_notifications(client, module.params) + declare_policies(module, client)
     declared += configure_acme(client, module.params["acme"]) + configure_fronts(module, client)

@@ -46,7 +46,7 @@ options:
       - V(rolled_back) returns its services to O(deployment). Jobs do not run again. Volumes stay as they are,
         except that the files return which later deployments have replaced or deleted in a writable relative mount.
       - V(stopped), V(started) and V(restarted) act on the deployed services, as C(swarmctl stop), C(start) and C(restart) do, and read no files.
-        They were added in 0.10.0, and need feature level 12. V(restarted) always reports a change.
+        V(restarted) always reports a change.
       - A stopped service keeps its data and its count. V(present) starts it again.
     type: str
     choices: [present, absent, rolled_back, started, stopped, restarted]
@@ -73,7 +73,7 @@ options:
     version_added: 0.10.0
   remove_volumes:
     description:
-      - With O(state=absent), also delete the stack's volumes on all nodes, once its tasks have stopped. Needs feature level 12.
+      - With O(state=absent), also delete the stack's volumes on all nodes, once its tasks have stopped.
       - Backups, host paths, external volumes, volumes with a driver or options, and those that another stack uses are kept.
         So are the volumes of a stack that was removed earlier.
     type: bool
@@ -161,7 +161,7 @@ options:
     description:
       - Deploy only these services, by their names in the Compose file, with the jobs that they wait for and the networks, secrets and configs that they use.
       - All other services keep their deployed definition, and their versions of the stack's secrets and configs.
-      - It cannot be empty or combined with O(prune), and needs feature level 14.
+      - It cannot be empty or combined with O(prune).
     type: list
     elements: str
     version_added: 0.12.0
@@ -169,7 +169,7 @@ options:
     description:
       - Relative mounts, such as V(./dist), that may be missing or an empty folder although their contents are deployed. The module fails otherwise.
       - V(.env) allows unset variables to replace deployed values, by empty ones or by their defaults. The module fails otherwise.
-      - Paths begin at the first Compose file's directory. Needs swarm-agent 0.10.0 on the managers.
+      - Paths begin at the first Compose file's directory.
     type: list
     elements: str
     default: []
@@ -177,7 +177,7 @@ options:
   send_files:
     description:
       - Relative mounts that have become data volumes, and whose local files are to be copied into these from now on.
-      - A volume keeps its other files, and a copy of each that is replaced. Needs swarm-agent 0.10.0 on the managers.
+      - A volume keeps its other files, and a copy of each that is replaced.
     type: list
     elements: str
     default: []
@@ -414,7 +414,7 @@ live_files:
   version_added: 0.10.0
 reason:
   description: The manager's code for the cause.
-  returned: when the deployment has failed or was superseded, with swarm-agent 0.8.0 or later
+  returned: when the deployment has failed or was superseded
   type: str
   sample: superseded
   version_added: 0.8.0

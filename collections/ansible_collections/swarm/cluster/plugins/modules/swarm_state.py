@@ -102,7 +102,7 @@ IMAGES_TIMEOUT_S = 86400  # a stalled storage ends the command much earlier
 
 
 def identify(module: PrivateOptionsModule) -> Json:
-    swarm = _client.require_manager(_client.Client.of(module))["Swarm"]
+    swarm = _client.require_manager(_client.Client.of(module), any_release=True)["Swarm"]
     return {"changed": False, "cluster_id": (swarm.get("Cluster") or {}).get("ID", "")}
 
 

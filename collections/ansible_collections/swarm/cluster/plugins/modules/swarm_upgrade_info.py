@@ -132,7 +132,10 @@ def main() -> None:
     try:
         if module.params["program"]:
             waiting = find_waiting(module, client)
-        elif _client.require_manager(client)["Swarm"].get("FeatureLevel", 1) < FIRST_LEVEL_THAT_WAITS:
+        elif (
+            _client.require_manager(client, any_release=True)["Swarm"].get("FeatureLevel", 1)
+            < FIRST_LEVEL_THAT_WAITS
+        ):
             module.exit_json(changed=False, waiting={}, lines=[], needs_program=True)
     except (ApiError, OSError) as error:
         module.warn(f"cannot list the services that will begin to wait for their data: {error}")

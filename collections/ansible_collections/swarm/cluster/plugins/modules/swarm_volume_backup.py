@@ -137,7 +137,7 @@ shrunk:
   sample: {shop_data: 5cbcea09}
   version_added: 0.9.0
 removed_keys:
-  description: Number of keys that were removed, by volume; null below feature level 10. Empty in check mode.
+  description: Number of keys that were removed, by volume. Empty in check mode.
   returned: when O(remove_old=true)
   type: dict
   sample: {shop_data: 1}
@@ -173,9 +173,7 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
             )
 
 
-def record_load(volumes: _volumes.VolumeClient, name: str, load: _volumes.Json | None) -> None:
-    if load is None:  # released agents ignore the request
-        raise Invalid("load", "needs feature level 12: upgrade every manager")
+def record_load(volumes: _volumes.VolumeClient, name: str, load: _volumes.Json) -> None:
     volumes.details["loads"][name] = load["State"]
     if load["State"] == "skipped" or (load["State"] == "no-dump" and volumes.module.params["name"]):
         volumes.module.warn(f"{name}: no dump was loaded: {load['Detail']}")
@@ -186,7 +184,7 @@ def verify(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
     volumes.operate(name, "verify", {"Backup": params["backup"], "Load": params["load"] or None})
     if params["load"] and name in volumes.results:
-        record_load(volumes, name, volumes.results[name].get("Load"))
+        record_load(volumes, name, volumes.results[name]["Load"])
     if name in volumes.results:
         volumes.details["verified"][name] = volumes.results[name]["Backup"]
     health = volumes.find(name).get("BackupHealth") or {}
@@ -201,15 +199,14 @@ def rekey(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.wait_until_idle(name)
     volumes.operate(name, "rekey", {"RemoveOld": remove_old})
     if remove_old and name in volumes.results:
-        volumes.details["removed_keys"][name] = volumes.results[name].get("RemovedKeys")
+        volumes.details["removed_keys"][name] = volumes.results[name]["RemovedKeys"]
 
 
 OPERATIONS = {"backup": back_up, "verify": verify, "rekey": rekey}
 
 
 def warn_of_omitted(volumes: _volumes.VolumeClient) -> None:
-    listed = volumes.client.get(_volumes.PATH) if volumes.level >= _volumes.LEVEL else []
-    if names := [one["Name"] for one in listed if one["Claims"] and not one["Backup"]]:
+    if names := [one["Name"] for one in volumes.list_all() if one["Claims"] and not one.get("Backup")]:
         volumes.module.warn(
             f"these volumes are not backed up, because no backup labels cover them: {', '.join(names)}"
         )
@@ -225,15 +222,18 @@ def run(module: AnsibleModule) -> _volumes.Json:
         raise Invalid("remove_old", "needs operation: rekey")
     if params["accept_size"] and not (params["operation"] == "backup" and params["name"]):
         raise Invalid("accept_size", "needs the option name, and operation: backup")
-    volumes, operate = _volumes.VolumeClient(module), OPERATIONS[params["operation"]]
+    # This is what the playbook swarm.cluster.backup does, also before an upgrade.
+    backs_up_all = params["operation"] == "backup" and params["name"] is None and params["stack"] is None
+    volumes = _volumes.VolumeClient(module, any_release=backs_up_all)
+    operate = OPERATIONS[params["operation"]]
     if params["operation"] == "verify":
         volumes.details.update(changed=False, verified={})
     if params["load"]:
         volumes.details["loads"] = {}
     if params["operation"] == "backup":
         volumes.details["shrunk"] = {}
-        if params["name"] is None and params["stack"] is None:
-            warn_of_omitted(volumes)
+    if backs_up_all:
+        warn_of_omitted(volumes)
     if params["remove_old"]:
         volumes.details["removed_keys"] = {}
     return volumes.apply("swarm_volume_backup", lambda name: operate(volumes, name), has_data)

@@ -33,7 +33,7 @@ options:
     description:
       - Move all data of this stack to one node, instead of one volume. Its tasks stop once, for all volumes.
       - Host paths, the volumes of single replicas and those of peers such as etcd's members stay in place.
-      - Without O(node), the data goes to the node that has most of it. Needs feature level 12.
+      - Without O(node), the data goes to the node that has most of it.
     type: str
     version_added: 0.10.0
   node:
@@ -126,8 +126,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
 
-STACK_LEVEL = 12
-
 
 def move(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
@@ -137,11 +135,6 @@ def move(volumes: _volumes.VolumeClient, name: str) -> None:
 
 def move_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     params = volumes.module.params
-    if volumes.level < STACK_LEVEL:
-        raise ApiError(
-            f"the swarm is at feature level {volumes.level}, not {STACK_LEVEL}: run the playbook "
-            "swarm.cluster.upgrade"
-        )
     path = f"/swarm-agent/stacks/{quote(params['stack'], safe='')}"
     for name in volumes.client.get(path).get("Data", {}).get("Volumes", ()):
         volumes.wait_until_idle(name)

@@ -38,7 +38,7 @@ options:
   stack:
     description:
       - Name of a stack. Selects all its volumes and host paths that have backups.
-      - From feature level 12, none is replaced unless all have been downloaded and checked.
+      - None is replaced unless all have been downloaded and checked.
     type: str
     version_added: 0.9.0
   partial:
@@ -81,7 +81,7 @@ options:
   force:
     description:
       - Confirm that the volume's unreachable node is switched off.
-      - From feature level 13, also discard the anonymous volumes inside a replaced volume whose paths
+      - Also discard the anonymous volumes inside a replaced volume whose paths
         end in the word C(cache), C(caches), C(tmp) or C(temp).
     type: bool
     default: false
@@ -122,7 +122,7 @@ volumes:
   elements: str
   sample: [shop_data]
 backups:
-  description: The backup that each volume was restored from. Empty in check mode and below feature level 11.
+  description: The backup that each volume was restored from. Empty in check mode.
   returned: success
   type: list
   elements: dict
@@ -139,13 +139,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents, _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 LABEL = "swarm_volume_restore"
-JOINT_LEVEL = 12  # the feature level that restores a stack in one operation
-PLANNING_LEVEL = 13  # the feature level whose leader plans restores
 # What follows the leader's message, by its code. Without name, replace would apply to all healthy volumes.
 AFTER_WARNING = {
     "split": "; to keep the group together, restore without node, and then use swarm_volume_move",
@@ -182,8 +180,6 @@ def select(volumes: _volumes.VolumeClient) -> list[str]:
     params = volumes.module.params
     if params["name"]:
         return [params["name"]]
-    if volumes.level < PLANNING_LEVEL:
-        return _older_agents.select_restored(volumes)
     path, query = "/swarm-agent/restore-selection", {"stack": params["stack"] or "", "scope": "all"}
     selection = volumes.client.get(path, query)
     volumes.check_coverage([one["Message"] for one in selection["Uncovered"]])
@@ -201,9 +197,6 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
     body = {field: params[option] for option, field in FIELDS.items() if params[option] is not None}
     if params["alone"]:
         body["Alone"] = True
-    if volumes.level < PLANNING_LEVEL:
-        warnings = _older_agents.plan_restore(volumes, name, body)
-        return None if warnings is None else Request(body, warnings)
     body.update(OnlyLost=not params["replace"], DespiteKept=True)
     plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore-plan", body=body)
     refusal = plan["Refusal"] or (plan["BackupProblem"] if volumes.module.check_mode else None)
@@ -231,7 +224,7 @@ def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:
 
 def warn_of_waiting(volumes: _volumes.VolumeClient, names: list[str]) -> None:
     """A restore replaces tasks, and their successors wait for a dependency that is stopped."""
-    if volumes.module.check_mode or volumes.level < JOINT_LEVEL:
+    if volumes.module.check_mode:
         return
     for service in sorted({one["Service"] for name in names for one in volumes.find(name).get("Claims", ())}):
         try:
@@ -328,7 +321,7 @@ def main() -> None:
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
         volumes.details.update(backups=[], migrations=[])
-        if module.params["stack"] and not module.params["partial"] and volumes.level >= JOINT_LEVEL:
+        if module.params["stack"] and not module.params["partial"]:
             result = restore_stack(volumes)
         else:
             result = apply(volumes, lambda name: restore(volumes, name))

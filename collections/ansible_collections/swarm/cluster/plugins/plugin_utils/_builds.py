@@ -162,8 +162,6 @@ def prepare_project(action: Any, params: Json, task_vars: Json, *, is_listed: bo
         variables |= project.pop("BuildVariables", {})
         if params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
-        if params["build"] and "Builds" not in project:
-            raise Invalid("build", "needs swarm-agent 0.6.0 or later on the managers")
         if project.get("Builds"):
             only_policy = is_listed or action._task.check_mode
             check_deployable(store, project, prune=params["prune"], only_policy=only_policy)

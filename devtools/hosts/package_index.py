@@ -16,16 +16,19 @@ from typing import Self
 from devtools.hosts.packages import build_once
 from devtools.hosts.shell import run
 
-_LOCK = Path(__file__).resolve().parents[2] / "requirements.lock"
+_ROOT = Path(__file__).resolve().parents[2]
+_LOCKS = (_ROOT / "requirements.lock", _ROOT / "roles/swarm_agent/files/pip.lock")
 
 
 def fetch_wheels() -> Path:
-    """Return a directory with the lock file's wheels for the usual host, which runs Debian 12."""
+    """Return a directory with the lock files' wheels for the usual host, which runs Debian 12."""
     machine = run(["uname", "-m"]).stdout.strip()
     tags = [*(f"manylinux_2_{minor}" for minor in range(36, 16, -1)), "manylinux2014"]
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--only-binary=:all:"]
-    command += ["--python-version=3.11", *(f"--platform={tag}_{machine}" for tag in tags), f"-r{_LOCK}"]
-    name = f"hosts/wheels-{machine}-{hashlib.sha256(_LOCK.read_bytes()).hexdigest()[:8]}"
+    command += ["--python-version=3.11", *(f"--platform={tag}_{machine}" for tag in tags)]
+    command += [f"-r{lock}" for lock in _LOCKS]
+    digest = hashlib.sha256(b"".join(map(Path.read_bytes, _LOCKS))).hexdigest()
+    name = f"hosts/wheels-{machine}-{digest[:8]}"
     return build_once(name, lambda directory: run([*command, f"--dest={directory}"], timeout=600))
 
 

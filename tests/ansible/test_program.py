@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 import tarfile
-import zipfile
 
 import pytest
 from ansible.errors import AnsibleActionFail
@@ -17,16 +16,16 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_program
 
 from tests.lib.distribution import ROOT
 from tests.lib.loopback_sshd import write_script
+from tests.lib.wheels import write_pip, write_wheel
 
 
 @pytest.fixture
 def install(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(swarm_program, "compile_in_background", lambda _command: False)
-    with zipfile.ZipFile(tmp_path / "agent.whl", "w") as wheel:
-        for package in ("swarm_agent", "swarm_agent/apprise", "apprise", "yaml"):
-            wheel.writestr(f"{package}/__init__.py", "")
+    files = {f"{name}/__init__.py": "" for name in ("swarm_agent", "swarm_agent/apprise", "apprise", "yaml")}
     with tarfile.open(tmp_path / "wheels.tar", "w") as archive:
-        archive.add(tmp_path / "agent.whl", "agent.whl")
+        for wheel in (write_wheel(tmp_path / "swarm_agent-1-py3-none-any.whl", files), write_pip(tmp_path)):
+            archive.add(wheel, wheel.name)
 
     def run(version):
         arguments = {"source": ".", "directory": str(tmp_path), "archive": archive.name, "wanted": version}

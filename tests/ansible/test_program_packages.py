@@ -2,7 +2,7 @@
 
 import base64
 import gzip
-import hashlib
+import importlib.util
 import json
 import os
 import shutil
@@ -11,7 +11,6 @@ import ssl
 import subprocess
 import sys
 import threading
-import zipfile
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -34,19 +33,10 @@ from packaging import tags
 from devtools.hosts import pki
 from devtools.hosts.package_index import IndexHandler, PackageIndex
 from tests.lib.distribution import ROOT
+from tests.lib.wheels import PIP, write_pip, write_wheel
 
 ALPHA, BETA = "alpha-1.0-py3-none-any.whl", "beta_lib-1.0-py3-none-any.whl"
 TAGS = _wheels.list_tags((3, 11), "x86_64", "2.36")
-
-
-def write_wheel(path, files):
-    info = "-".join(path.name.split("-")[:2]) + ".dist-info"
-    files = {**files, f"{info}/WHEEL": f"Tag: {path.stem.split('-', 2)[2]}\n"}
-    digests = {name: hashlib.sha256(text.encode()).digest() for name, text in files.items()}
-    rows = [f"{name},sha256={base64.urlsafe_b64encode(one).decode()[:-1]},0" for name, one in digests.items()]
-    with zipfile.ZipFile(path, "w") as wheel:
-        for name, text in {**files, f"{info}/RECORD": "\n".join([*rows, f"{info}/RECORD,,"])}.items():
-            wheel.writestr(name, text)
 
 
 def pin(*paths):
@@ -71,7 +61,7 @@ def own_settings(monkeypatch):
 def wheels(tmp_path):
     folder = tmp_path / "wheels"
     folder.mkdir()
-    write_wheel(folder / ALPHA, {"alpha/__init__.py": "", "alpha-1.0.data/scripts/tool": "#!/bin/sh"})
+    write_wheel(folder / ALPHA, {"alpha/__init__.py": ""})
     write_wheel(folder / BETA, {"beta.py": ""})
     return folder
 
@@ -276,13 +266,21 @@ def test_invalid_index_is_rejected(setting):
 
 def test_lock_file_is_understood(tmp_path):
     pins, text = _dependencies.read_pins(ROOT / "requirements.lock"), (ROOT / "requirements.lock").read_text()
-    assert sum(len(one.hashes) for one in pins) == text.count("--hash")
+    assert sum(len(one.hashes) for one in pins[:-1]) == text.count("--hash")
+    assert pins[-1].project == "pip"
     (tmp_path / "lock").write_text(f"--index-url https://index.invalid\n{text}")
     assert _dependencies.read_pins(tmp_path / "lock") is None
 
 
+def write_lock(path, *wheels):
+    pins = map(pin, wheels)
+    path.write_text(
+        "".join(f"{one.project}=={one.version} \\\n --hash=sha256:{one.hashes[0]}\n" for one in pins)
+    )
+
+
 class Host:
-    """Runs the action plugin, with the module in this process and a directory in place of pip."""
+    """Runs the action plugin, with the module in this process and a directory in place of an index."""
 
     def __init__(self, root, wheels, capsys):
         self.root, self.wheels, self.capsys = root, wheels, capsys
@@ -297,9 +295,10 @@ class Host:
         files = {"swarm_agent/__init__.py": "", "swarm_agent/daemon.py": daemon}
         files[f"swarm_agent-{version}.dist-info/entry_points.txt"] = commands
         write_wheel(self.source / f"swarm_agent-{version}-py3-none-any.whl", files)
-        pins = map(pin, self.wheels.iterdir())
-        lines = [f"{one.project}=={one.version} \\\n --hash=sha256:{one.hashes[0]}\n" for one in pins]
-        (self.source / "requirements.lock").write_text("".join(lines))
+        write_lock(
+            self.source / "requirements.lock", *(one for one in self.wheels.iterdir() if one.name != PIP)
+        )
+        write_lock(self.root / "pip.lock", self.wheels / PIP)
 
     def gather(self, *_arguments):
         self.calls.append("pip")
@@ -340,8 +339,8 @@ class Host:
         result = self.install(*arguments, **options)
         assert not result.get("failed"), result["msg"]
         assert [call for call in self.calls if call != "pip"] == ["module", "upload", "module"]
-        assert not (self.directory / _kept_wheels.STAGING).exists()
-        assert os.access(self.directory / "current/bin/tool", os.X_OK)
+        kept = (self.directory / _kept_wheels.STORE).iterdir()
+        assert {one.name for one in kept} == {one.name for one in self.wheels.iterdir()}
         return tuple(result["packages"].values())
 
     def find(self, name):
@@ -350,6 +349,8 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path, wheels, capsys, monkeypatch):
+    write_pip(wheels)
+    monkeypatch.setattr(_dependencies, "PIP_LOCK", tmp_path / "pip.lock")
     host = Host(tmp_path, wheels, capsys)
     python = _python.AgentPython(sys.version_info[:2], os.path.realpath(sys.executable))
     host.deferred = []
@@ -368,16 +369,16 @@ def host(tmp_path, wheels, capsys, monkeypatch):
 
 def test_fetched_packages_are_kept_for_upgrades_and_rollbacks(host, wheels):
     with serve(wheels) as index:
-        assert host.count(index.url.replace("//", "//me:secret@")) == (0, 2, 0)
+        assert host.count(index.url.replace("//", "//me:secret@")) == (0, 3, 0)
         assert ("pip" in host.calls, "secret" in host.output, host.shown) == (False, False, [])
         assert not host.install(index.url)["changed"]
         host.release("2")
         shutil.copytree(host.source, host.root / "second")
-        assert host.count(index.url) == (2, 0, 0)
+        assert host.count(index.url) == (3, 0, 0)
         host.release("3")
-        assert (host.count(index.url), "pip" in host.calls) == ((2, 0, 0), False)
-        assert (len(index.requests), len(host.deferred)) == (4, 1)
-    assert sorted(path.name[0] for path in host.directory.iterdir()) == ["2", "3", "c"]
+        assert (host.count(index.url), "pip" in host.calls) == ((3, 0, 0), False)
+        assert (len(index.requests), len(host.deferred)) == (6, 1)
+    assert sorted(path.name[0] for path in host.directory.iterdir()) == [".", "2", "3", "c"]
     host.source = host.root / "second"
     assert (host.install()["version"][0], host.calls) == ("2", ["module"])
 
@@ -385,9 +386,9 @@ def test_fetched_packages_are_kept_for_upgrades_and_rollbacks(host, wheels):
 def test_controller_uploads_only_what_the_host_lacks(host, wheels):
     with serve(wheels) as index:
         index.contents[f"/files/{BETA}"] = b"other"
-        assert host.count(index.url) == (0, 1, 1)
+        assert host.count(index.url) == (0, 2, 1)
     (line,) = host.shown
-    assert line.startswith("upload: [one] could not fetch 1 of 2 packages")
+    assert line.startswith("upload: [one] could not fetch 1 of 3 packages")
     assert line.endswith("does not match the lock file")
 
 
@@ -396,28 +397,40 @@ def test_check_mode_and_offline_installation_contact_no_index(host, wheels, monk
         monkeypatch.setenv("PIP_INDEX_URL", index.url)
         assert host.install(index.url, check=True)["changed"]
         assert (host.calls, host.directory.exists()) == (["module"], False)
-        assert host.count(index.url, wheels=str(wheels)) == (0, 0, 2)
+        assert host.count(index.url, wheels=str(wheels)) == (0, 0, 3)
         assert (index.requests, host.shown) == ([], [])
 
 
-def test_version_without_a_record_is_verified_by_the_controller(host, wheels):
-    """Releases up to 0.9.0 recorded no origins. The second package is consistent, but from another wheel."""
+def test_damaged_or_no_longer_pinned_wheel_is_not_reused(host, wheels):
+    write_wheel(wheels / "dropped-1.0-py3-none-any.whl", {})
+    host.release("1")
     host.install()
-    (host.directory / "current" / _kept_wheels.ORIGINS).unlink()
+    (wheels / "dropped-1.0-py3-none-any.whl").unlink()
+    (host.directory / _kept_wheels.STORE / ALPHA).write_bytes(b"PK")
     write_wheel(wheels / BETA, {"beta.py": "rebuilt = True"})
     host.release("2")
-    assert host.count() == (1, 0, 1)
+    assert host.count() == (1, 0, 2)
     assert host.find("beta.py").read_text() == "rebuilt = True"
-    host.release("3")
-    assert (host.count(), "pip" in host.calls) == ((2, 0, 0), False)
 
 
-def test_damaged_or_no_longer_pinned_package_is_not_reused(host, wheels):
-    host.install()
-    host.find("alpha/__init__.py").write_text("damaged = True")
-    write_wheel(wheels / BETA, {"beta.py": "rebuilt = True"})
-    host.release("2")
-    assert host.count() == (0, 0, 2)
+def test_real_pip_installs_the_commands_despite_the_hosts_settings(host, wheels, monkeypatch):
+    site = Path(importlib.util.find_spec("pip").origin).parents[1]
+    write_pip(
+        wheels, f"import runpy\nrunpy.run_path({str(site / 'pip/__pip-runner__.py')!r}, run_name='__main__')"
+    )
+    (host.root / "pip.conf").write_text("[global]\nuser = true\n")
+    monkeypatch.setenv("PIP_CONFIG_FILE", str(host.root / "pip.conf"))
+    monkeypatch.setenv("PIP_TARGET", str(host.root / "elsewhere"))
+    host.release("1", "import alpha, beta\ndef main(): print('started')")
+    assert host.count() == (0, 0, 3)
+    assert subprocess.check_output([host.directory / "current/bin/swarm-agent"], text=True) == "started\n"
+
+
+def test_failure_of_pip_is_reported_and_leaves_nothing(host, wheels):
+    write_pip(wheels, "raise SystemExit('No space left on device')")
+    host.release("1")
+    assert host.install()["msg"].endswith("pip install failed: No space left on device")
+    assert not list(host.directory.iterdir())
 
 
 def test_interrupted_run_keeps_its_intact_downloads(host, wheels, monkeypatch):
@@ -425,8 +438,8 @@ def test_interrupted_run_keeps_its_intact_downloads(host, wheels, monkeypatch):
         patch.setattr(action, "pack", lambda *_: sys.exit())
         with pytest.raises(SystemExit):
             host.install(index.url)
-    (host.directory / _kept_wheels.STAGING / BETA).write_bytes(b"PK")
-    assert host.count() == (0, 1, 1)
+    (host.directory / _kept_wheels.STORE / BETA).write_bytes(b"PK")
+    assert host.count() == (2, 0, 1)
 
 
 def test_portable_python_is_uploaded_once(host, monkeypatch):
@@ -436,7 +449,7 @@ def test_portable_python_is_uploaded_once(host, monkeypatch):
     host.install(python="portable")
     assert host.calls.count("upload") == 2
     host.release("2")
-    assert host.count(python="portable") == (2, 0, 0)
+    assert host.count(python="portable") == (3, 0, 0)
 
 
 @pytest.mark.parametrize(("daemon", "beta"), [("import absent", ""), ("", "import absent")])

@@ -33,7 +33,8 @@ def download(directory, *arguments):
 
 def download_agent_dependencies(directory):
     """Fill ``wheels`` for Debian 12 and 13 hosts, with the command in docs/reference/install-rules.md."""
-    (directory / "requirements.lock").symlink_to(ROOT / "requirements.lock")
+    for name in ("requirements.lock", "roles"):
+        (directory / name).symlink_to(ROOT / name)
     section = (ROOT / "docs/reference/install-rules.md").read_text().split("## Offline")[1]
     command = section.split("```")[1].removeprefix("sh")
     for python in ("3.11", "3.13"):

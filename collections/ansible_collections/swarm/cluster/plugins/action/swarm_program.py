@@ -23,7 +23,6 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _pip_settings, _wheels
-from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
 from ansible_collections.swarm.cluster.plugins.module_utils._programs import parse_release
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies, version_pin
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
@@ -141,14 +140,14 @@ def pip_problem(word, said, given, target):
     if given:
         return (
             "the directory %s, set in swarm_agent_wheels, lacks packages that swarm-agent needs for these hosts: %s. Fill it on a machine that "
-            "can reach a package index: pip download --no-deps --require-hashes -r requirements.lock --dest DIRECTORY, with --python-version "
-            "and --platform of the hosts (%s)" % (given, words, target)
+            "can reach a package index: pip download --no-deps --require-hashes -r requirements.lock -r roles/swarm_agent/files/pip.lock "
+            "--dest DIRECTORY, with --python-version and --platform of the hosts (%s)" % (given, words, target)
         )
     if any(sign in said for sign in _NO_INDEX):
         return (
             "the controller cannot reach a Python package index to download swarm-agent's packages: %s. Check the connection (pip config list "
             "shows which index is used), or download the packages on another machine and set swarm_agent_wheels to their directory: "
-            "pip download --no-deps --require-hashes -r requirements.lock --dest DIRECTORY" % words
+            "pip download --no-deps --require-hashes -r requirements.lock -r roles/swarm_agent/files/pip.lock --dest DIRECTORY" % words
         )
     if missing := re.search(r"No matching distribution found for (\S+)", said):
         return (
@@ -184,18 +183,19 @@ def build_once(name: str, build: Callable[[Path], object]) -> list[Path]:
 
 
 def gather(source, python, machine, libc, given):
-    """The wheels of the agent's dependencies for hosts of this kind. Versions with the same lock file share them."""
+    """The wheels of pip and the agent's dependencies for hosts of this kind. Versions with the same lock file share them."""
     choice = ["--only-binary=:all:", "--implementation=cp", "--abi=" + python, "--abi=abi3", "--abi=none"]
     choice += ["--python-version=" + python[2:3] + "." + python[3:]]
     choice += ["--platform=" + name for name in platforms(machine, libc)]
     index = ["--no-index", "--find-links=" + given] if given else []
     target = "%s, %s, glibc %s" % (python, machine, libc)
+    locks = (source.lock, _dependencies.PIP_LOCK)
 
     def download(wheels):
         words = ["download", "--quiet", "--no-deps", "--require-hashes", "--dest", str(wheels), *choice, *index]
-        _pip(find_pip(wheels.with_name("pip")), *words, "-r", str(source.lock), given=given, target=target)
+        _pip(find_pip(wheels.with_name("pip")), *words, *("--requirement=%s" % lock for lock in locks), given=given, target=target)
 
-    key = hashlib.sha256(source.lock.read_bytes() + " ".join((libc, given or "")).encode()).hexdigest()[:16]
+    key = hashlib.sha256(b"".join(map(Path.read_bytes, locks)) + " ".join((libc, given or "")).encode()).hexdigest()[:16]
     return build_once("%s-%s-%s" % (python, machine, key), download)
 
 
@@ -251,14 +251,16 @@ class ActionModule(ActionBase):
     def _install(self, source, pins, arguments, seen, task_vars):
         """Upload what the host lacks, and install. ``seen`` is the result of the module's first run."""
         collected, offline = seen["collected"], arguments.get("wheels")
-        kept, lacking = [KeptWheel(*one) for one in collected["kept"]], []
+        kept, lacking = collected["kept"], []
         if collected["problems"]:
             self._display.display(
                 "upload: [%s] could not fetch %d of %d packages, so the controller sends them: %s"
                 % (task_vars["inventory_hostname"], len(pins) - len(kept), len(pins), "; ".join(collected["problems"][:3]))
             )
-        if not _dependencies.is_complete(pins, kept):
-            kept, lacking = _dependencies.plan_upload(gather(source, seen["python"], seen["machine"], seen["libc"], offline), kept)
+        if pins is None or len(kept) < len(pins):
+            present = set(map(_wheels.get_project, kept))
+            wheels = gather(source, seen["python"], seen["machine"], seen["libc"], offline)
+            lacking = [wheel for wheel in wheels if _wheels.get_project(wheel.name) not in present]
         arguments = {**arguments, "plan": json.dumps({"kept": kept, "inbox": collected["inbox"]})}
         with tempfile.NamedTemporaryFile(dir=constants.DEFAULT_LOCAL_TMP) as archive:
             uploads = {"archive": Path(archive.name)}
@@ -273,6 +275,5 @@ class ActionModule(ActionBase):
             for option, path in uploads.items():
                 arguments[option] = self._transfer_file(str(path), shell.join_path(remote, option + ".tar"))
             size = sum(path.stat().st_size for path in uploads.values())
-        reused = sum(1 for one in kept if one.digest)
-        packages = {"reused": reused, "fetched": len(kept) - reused, "uploaded": len(lacking)}
+        packages = {"reused": len(kept) - collected["fetched"], "fetched": collected["fetched"], "uploaded": len(lacking)}
         return {**self._execute_module(module_args=arguments, task_vars=task_vars), "packages": packages, "uploaded_bytes": size}

@@ -10,10 +10,10 @@ short_description: (Internal) Install swarm-agent and the packages that it needs
 version_added: 0.1.0
 description:
   - Internal to this collection's roles and playbooks.
-  - The controller builds C(swarm-agent) and copies it to the host, which unpacks it into a virtual environment with Python's
-    standard library alone.
-  - The host takes the packages that the agent needs from its installed versions, or else from O(index). The controller uploads
-    the rest. All are checked against the digests in C(requirements.lock).
+  - The controller builds C(swarm-agent) and copies it to the host, where pip installs it into a virtual environment.
+    pip runs from its own wheel, so the host needs only Python.
+  - The host keeps the wheels of its last installation, and fetches the others from O(index). The controller uploads
+    the rest. All are checked against the digests in C(requirements.lock), and pip against the collection's own.
   - Versions are installed side by side; a link named C(current) points to the active one.
   - If the agent's Python has changed, as after a distribution upgrade, the program is installed again.
 extends_documentation_fragment:
@@ -130,7 +130,7 @@ wanted:
   type: str
   sample: 0.2.0+3f2a91c07be4.9c41d07e-cp311
 packages:
-  description: How many of the agent's dependencies were C(reused), C(fetched) and C(uploaded).
+  description: How many of the agent's dependencies, counting pip, were C(reused), C(fetched) and C(uploaded).
   returned: when a version was unpacked
   type: dict
   version_added: 0.10.0
@@ -150,7 +150,6 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
-import zipfile
 from pathlib import Path
 
 from ansible.module_utils.common.validation import check_type_path
@@ -166,7 +165,12 @@ UNCOMPILED_PACKAGES = (
     *("apprise", "click", "markdown", "oauthlib", "requests_oauthlib"),  # for the process that sends a notification
     *("cffi", "markdown_it", "mdurl", "pycparser", "pygments"),  # for unused features of other libraries
 )
-IMPORT_ALL = "import importlib, sys; [importlib.import_module(name) for name in sys.argv[1:]]"
+IMPORT_ALL = """
+import importlib.metadata, sys
+commands = importlib.metadata.distribution("swarm-agent").entry_points
+for name in (*sys.argv[1:], *(command.module for command in commands)):
+    importlib.import_module(name)
+"""
 
 
 def collect(directory: Path, wanted: str, python: _python.AgentPython, plan: dict) -> dict:
@@ -174,16 +178,15 @@ def collect(directory: Path, wanted: str, python: _python.AgentPython, plan: dic
     machine, libc = platform.machine(), platform.libc_ver()[1]
     pins = [_wheels.Pin(*pin) for pin in plan["pins"]]
     tags = _wheels.list_tags(python.release, machine, libc) if libc.startswith("2.") else []
-    found = {pin.project: _kept_wheels.find(directory, wanted, pin, tags) for pin in pins}
+    found = {pin.project: _kept_wheels.find(directory, pin, tags) for pin in pins}
     access = _index.choose_access(plan["index"], _pip_settings.read())
     fetched, problems = _index.fetch(access, [pin for pin in pins if tags and not found[pin.project]], tags)
     for project, wheel in fetched.items():
-        path = directory / _kept_wheels.STAGING / wheel.name
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        path.write_bytes(wheel.data)
-        found[project] = _kept_wheels.KeptWheel(project, str(path), _wheels.hash_file(path))
+        (_kept_wheels.create_store(directory) / wheel.name).write_bytes(wheel.data)
+        found[project] = wheel.name
     return {
-        "kept": [list(kept) for kept in found.values() if kept],
+        "kept": [name for name in found.values() if name],
+        "fetched": len(fetched),
         "problems": problems,
         "portable": {} if python.path else _kept_wheels.find_portable(directory, wanted),
         "inbox": create_inbox(plan["remote_tmp"]),
@@ -200,33 +203,33 @@ def create_inbox(remote_tmp: str) -> str:
     return ""
 
 
-def unpack_all(archive: str, kept: list, environment: _wheels.Environment) -> list[str]:
-    """Unpack the uploaded and the kept packages, and record their origins. Returns the modules of the agent's commands."""
-    uploads = environment.root / "wheels"
+def add_uploads(archive: str, store: Path) -> list[str]:
+    """Add the uploaded wheels to the host's. Returns their names."""
     with tarfile.open(archive) as tar:
         for member in tar.getmembers():
             if not member.isfile() or os.path.basename(member.name) != member.name:
                 raise ValueError("the archive contains something other than wheels: %s" % member.name)
         tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.12 warns without one
-        tar.extractall(uploads)
-    packages = [_kept_wheels.KeptWheel(*one) for one in kept]
-    packages += [_kept_wheels.KeptWheel("", str(wheel), _wheels.hash_file(wheel)) for wheel in sorted(uploads.glob("*"))]
-    origins, modules = {}, []
-    for package in packages:
-        files = _kept_wheels.read(package)
-        modules += _wheels.unpack(files, environment)
-        origins[package.digest or _wheels.digest_files(files)] = package.sha256
-    shutil.rmtree(uploads, ignore_errors=True)
-    (environment.root / _kept_wheels.ORIGINS).write_text(json.dumps(origins))
-    return [name for name in modules if name.startswith("swarm_agent.")]
+        tar.extractall(store)
+        return tar.getnames()
 
 
-def check_loads(environment: _wheels.Environment, commands: list[str]) -> None:
+def run_pip(python: str, wheels: list[Path]) -> None:
+    """Install the wheels with the pip among them. The host's pip settings could redirect that, and are ignored."""
+    by_project = {_wheels.get_project(wheel.name): wheel for wheel in wheels}
+    command = [python, "-I", by_project.pop("pip") / "pip", "--quiet", "--disable-pip-version-check", "--no-cache-dir"]
+    command += ["install", "--no-index", "--no-deps", "--no-compile", *by_project.values()]
+    env = {name: value for name, value in os.environ.items() if not name.startswith("PIP_")}
+    done = _commands.run(command, INSTALL_TIMEOUT_S, env={**env, "PIP_CONFIG_FILE": os.devnull}, name="pip install")
+    if done.returncode != 0:
+        raise ValueError("pip install failed: %s" % (done.stderr.strip()[-500:] or "exit code %d" % done.returncode))
+
+
+def check_loads(python: str, site: Path) -> None:
     """Import the agent's commands, and the packages, because the agent loads some only when it needs them."""
-    names = {path.parent.name for path in environment.site.glob("*/__init__.py")} | {path.stem for path in environment.site.glob("*.py")}
+    names = {path.parent.name for path in site.glob("*/__init__.py")} | {path.stem for path in site.glob("*.py")}
     packages = sorted(name for name in names - set(UNCOMPILED_PACKAGES) if not name.startswith("_"))
-    command = [environment.root / "bin/python3", "-I", "-c", IMPORT_ALL, "swarm_agent", *packages, *commands]
-    tried = _commands.run(command, INSTALL_TIMEOUT_S, env=os.environ)
+    tried = _commands.run([python, "-I", "-c", IMPORT_ALL, "swarm_agent", *packages], INSTALL_TIMEOUT_S, env=os.environ)
     if tried.returncode != 0:
         raise ValueError("the unpacked program does not load: %s" % (tried.stderr.strip()[-500:] or "exit code %d" % tried.returncode))
 
@@ -255,17 +258,19 @@ def install(archive, directory, wanted, chosen, python_archive, kept=(), defer_c
     if created.returncode != 0:
         raise ValueError("%s cannot create a virtual environment: %s" % (interpreter, (created.stdout + created.stderr).strip()[-500:]))
     site = os.path.join(final, "lib", "python%d.%d" % chosen.release, "site-packages")
-    environment = _wheels.Environment(Path(final), Path(site))
-    commands = unpack_all(archive, kept, environment)
     python = os.path.join(final, "bin", "python3")
+    store = _kept_wheels.create_store(Path(directory))
+    names = [*kept, *add_uploads(archive, store)]
+    run_pip(python, [store / name for name in names])
+    _kept_wheels.remove_others(Path(directory), [name for name in names if _wheels.get_project(name) != "swarm-agent"])
     uncompiled = "^%s/(%s)/" % (re.escape(site), "|".join(UNCOMPILED_PACKAGES))
     compile_all = [python, "-m", "compileall", "-q", "-x", uncompiled, site]
     if defer_compiling:
-        check_loads(environment, commands)  # compiles what the agent needs to start
+        check_loads(python, Path(site))  # compiles what the agent needs to start
     if not (defer_compiling and compile_in_background(compile_all)):
         _commands.run([*compile_all, "-j0"], INSTALL_TIMEOUT_S, env=os.environ)
     if not defer_compiling:
-        check_loads(environment, commands)
+        check_loads(python, Path(site))
     with open(os.path.join(final, ".complete"), "w") as file:
         file.write(wanted + "\n")
     return final
@@ -360,14 +365,13 @@ def main():
                 # An agent that replaces another must start at once, because its node is in use.
                 is_first = module.params["activate"] and not os.path.lexists(Path(directory, "current")) and not _upgrade.read_membership()
                 install(archive, directory, wanted, python, module.params["python_archive"], plan.get("kept", ()), defer_compiling=is_first)
-            shutil.rmtree(Path(directory, _kept_wheels.STAGING), ignore_errors=True)
             prepare_switch(module, directory, wanted)
             if module.params["activate"]:
                 _last_good.switch(directory, wanted)
                 prune(directory, wanted, module.params["keep"])
                 result["version"] = wanted
-        except (OSError, ValueError, subprocess.SubprocessError, tarfile.TarError, zipfile.BadZipFile) as error:
-            shutil.rmtree(Path(directory, _kept_wheels.STAGING), ignore_errors=True)
+        except (OSError, ValueError, subprocess.SubprocessError, tarfile.TarError) as error:
+            shutil.rmtree(Path(directory, _kept_wheels.STORE), ignore_errors=True)  # the disk may be full
             with contextlib.suppress(_commands.CommandTimeout):
                 if not is_installed(directory, wanted):
                     shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)

@@ -1,29 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Decide on the controller where a host may fetch the agent's dependencies, and which ones to upload."""
+"""Decide on the controller where a host may fetch the agent's dependencies, and which ones it needs."""
 
 from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.module_utils import _pip_settings, _wheels
-from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
 
+PIP_LOCK = Path(__file__).resolve().parents[2] / "roles/swarm_agent/files/pip.lock"
 _PIN = re.compile(r"([\w.-]+)==([\w.!+]+)\s*(?:;(.*?))?((?:\s+--hash=sha256:[0-9a-f]{64})+)")
 _MAX_CA_BYTES = 32_000  # a larger file is a system's bundle, and hosts have their own
 
 
 def read_pins(lock: Path) -> list[_wheels.Pin] | None:
-    """Return the lock file's packages, or None if it has a line that only pip understands."""
+    """Return the lock file's packages and pip, or None if the file has a line that only pip understands."""
     # ansible-core requires this package, but ansible-test imports plugins without it.
     from packaging.markers import InvalidMarker, Marker  # noqa: PLC0415
 
-    text = re.sub(r"(^|\s)#.*", "", lock.read_text(encoding="utf-8").replace("\\\n", " "))
+    text = "\n".join(path.read_text(encoding="utf-8") for path in (lock, PIP_LOCK))
+    text = re.sub(r"(^|\s)#.*", "", text.replace("\\\n", " "))
     pins = []
     for line in filter(None, map(str.strip, text.splitlines())):
         match = _PIN.fullmatch(line)
@@ -75,23 +76,3 @@ def offer_index(setting: str, settings: Mapping[str, str], *, is_offline: bool) 
         "is_final": False,
         "ca": ca,
     }
-
-
-def is_complete(pins: Sequence[_wheels.Pin] | None, kept: Iterable[KeptWheel]) -> bool:
-    """Whether the host has verified every package itself, so that the controller needs no download."""
-    return pins is not None and {pin.project for pin in pins} == {one.project for one in kept if one.sha256}
-
-
-def plan_upload(wheels: Iterable[Path], kept: Iterable[KeptWheel]) -> tuple[list[KeptWheel], list[Path]]:
-    """Return the host's packages that are verified, and those of the controller's wheels that it lacks."""
-    by_project = {one.project: one for one in kept}
-    verified, lacking = [], []
-    for wheel in wheels:
-        one = by_project.get(_wheels.normalize(wheel.name.partition("-")[0]))
-        if one and one.sha256:
-            verified.append(one)
-        elif one and one.digest == _wheels.digest_files(_wheels.read_archive(wheel)):
-            verified.append(one._replace(sha256=_wheels.hash_file(wheel)))
-        else:
-            lacking.append(wheel)
-    return verified, lacking

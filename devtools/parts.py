@@ -114,7 +114,7 @@ _PLATFORMS = _collection(
 )
 _FORMATS = _core("migrations/ objects/stored/ objects/features.py raft/log/")
 _FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.py")
-_FORMATS += _collection("playbooks/tasks/check_format.yml playbooks/tasks/migrate_format.yml")
+_FORMATS += _collection("playbooks/tasks/migrate_agents.yml plugins/plugin_utils/migration_plan.py")
 _TAKEOVER = "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml")
 _PREINSTALLED = "SWARM_TEST_PREINSTALLED=1"  # see devtools/hosts/preinstall.py
 _BARE = f"{PREPARE}, devtools.hosts.mirror"
@@ -383,7 +383,7 @@ _RELEASES = (
         "long",
         24,
         HOSTS,
-        f"{PREPARE}, {_RESTIC}, tests.servers prepare, devtools.hosts.releases",
+        f"{PREPARE} engine28-ubuntu, {_RESTIC}, tests.servers prepare, devtools.hosts.releases",
         timeout=3600,
         split="loadgroup",
         covers="tests/upgrade/stack.yml tests/servers/ devtools/released.py "

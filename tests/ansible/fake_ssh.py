@@ -35,6 +35,7 @@ FIT_FOR_AGENT = {
     "address": "192.0.2.1",
     "selinux": False,
     "unfinished_upgrade": False,
+    "migration": {"is_due": False, "is_unfinished": False, "has_started": False},
     "free_mb": {},
     **{name: [] for name in ("ports", "missing", "missing_recommends", "ssh_accounts")},
 }

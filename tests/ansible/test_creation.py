@@ -81,7 +81,7 @@ def test_first_run_has_few_tasks_and_module_runs(tmp_path):
     modules = Counter(each * 4) + Counter(swarm_info=3, swarm_node=2, swarm_smoke_network=4)
     assert (run.code, Counter(what for _host, what in run.list_calls())) == (0, modules)
     # Each task costs the controller a process for each host, also if it is skipped.
-    assert sum(line.startswith("TASK [") for line in run.lines) <= 140
+    assert sum(line.startswith("TASK [") for line in run.lines) <= 142
 
 
 def test_failed_creation_ends_the_run_with_its_error(tmp_path):

@@ -154,7 +154,12 @@ def test_mount_setting_without_an_option_is_reset(swarm):
 def test_pin_of_a_maintenance_is_kept(swarm):
     declare(swarm)
     (node,) = swarm.cluster.store.nodes.all()
-    update(swarm, lambda spec: _maintenance.set_pin(spec, node.id, pinned=True))
+
+    def pin(spec):
+        template = {**spec["TaskTemplate"], "Placement": {"Constraints": [f"node.id=={node.id}"]}}
+        return {**spec, "Labels": {_maintenance.PIN_LABEL: node.id}, "TaskTemplate": template}
+
+    update(swarm, pin)
     assert not declare(swarm)["changed"]
     assert declare(swarm, labels={"a": "b"}, placement={"constraints": ["node.role==manager"]})["reset"] == []
     spec = read_spec(swarm)

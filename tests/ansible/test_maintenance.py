@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.store import Group, Put
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import NODE_ID, play
@@ -47,10 +48,10 @@ class Cluster(Modules):
 def run(tmp_path, capsys):
     """Run a scenario on two nodes, with the service db and its volume on the first."""
 
-    def run_scenario(scenario, level, **db):
+    def run_scenario(scenario, **db):
         async def prepare(home):
             backend, cluster = home.backend, Cluster(home, capsys)
-            backend.put(replace(backend.store.cluster, feature_level=level))
+            backend.put(replace(backend.store.cluster, feature_level=features.CURRENT))
             with_nodes(home)
             await cluster.deploy(
                 "db", **{"mounts": [VOLUME], "placement": {"replicas_max_per_node": 9}, **db}
@@ -65,8 +66,8 @@ def run(tmp_path, capsys):
     return run_scenario
 
 
-@pytest.mark.parametrize(("level", "availability"), [(1, "active"), (4, "active"), (4, "pause")])
-def test_task_waits_for_its_volume(run, level, availability):
+@pytest.mark.parametrize("availability", ["active", "pause"])
+def test_task_waits_for_its_volume(run, availability):
     async def scenario(cluster):
         await cluster.deploy("web", replicas=2)
         await cluster.set_availability(availability)
@@ -87,7 +88,7 @@ def test_task_waits_for_its_volume(run, level, availability):
         assert cluster.list_nodes("web").count(NODE_ID) == (availability == "active")
         assert await cluster.get_specs() == before
 
-    run(scenario, level)
+    run(scenario)
 
 
 def test_drained_node_stays_drained(run):
@@ -98,7 +99,7 @@ def test_drained_node_stays_drained(run):
         await cluster.step("finish")
         assert await cluster.get_specs() == before
 
-    run(scenario, 4)
+    run(scenario)
 
 
 def test_task_that_does_not_return_stops_the_run(run):
@@ -109,31 +110,26 @@ def test_task_that_does_not_return_stops_the_run(run):
         result = await cluster.step("finish", replicas=started["replicas"], wait_timeout=0)
         assert "tasks of db did not start" in result["msg"]
 
-    run(scenario, 4)
+    run(scenario)
 
 
-def test_replicas_that_cannot_be_pinned_prevent_the_drain(run):
+def test_stored_pin_ends_with_the_maintenance(run):
     async def scenario(cluster):
-        before = await cluster.get_specs()
-        assert "service db could start on an empty volume" in (await cluster.step("start"))["msg"]
-        assert await cluster.get_specs() == before
+        await cluster.step("finish")
+        _, spec = await cluster.get_specs()
+        assert "swarm-agent-maintenance-pin" not in spec["Labels"]
+        assert spec["TaskTemplate"]["Placement"]["Constraints"] == ["node.role==manager"]
 
-    run(scenario, 1, replicas=2)
+    placement = {"constraints": ["node.role==manager", f"node.id=={NODE_ID}"]}
+    run(scenario, labels={"swarm-agent-maintenance-pin": NODE_ID}, placement=placement)
 
 
-@pytest.mark.parametrize(
-    ("level", "text"),
-    [
-        (1, "bind mount /srv (db), volume data (db). Tasks that move"),
-        (4, "volume data and host path /srv. Its tasks wait"),
-    ],
-)
-def test_report_names_only_local_data(run, level, text):
+def test_report_names_only_local_data(run):
     async def scenario(cluster):
         (warning,) = (await cluster.step("report"))["warnings"]
-        assert f"stays on host1: {text}" in warning
+        assert "stays on host1: volume data and host path /srv. Its tasks wait" in warning
 
-    run(scenario, level, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])
+    run(scenario, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])
 
 
 @pytest.mark.parametrize("on_drain", ["move", "wait"])
@@ -147,7 +143,7 @@ def test_owner_of_a_managed_volume_is_not_removed(run, on_drain):
         assert ("has moved (last attempt: node host1" in str(waited)) == (on_drain == "move"), waited
         assert "only current copy of volume data" in (await cluster.step("check_moved"))["msg"]
 
-    run(scenario, 5, labels={"swarm-agent.volume.on-drain": on_drain})
+    run(scenario, labels={"swarm-agent.volume.on-drain": on_drain})
 
 
 def test_rebalance_spreads_only_stateless_services(run):
@@ -162,7 +158,7 @@ def test_rebalance_spreads_only_stateless_services(run):
         assert cluster.list_nodes("db") == [NODE_ID] * 2
         assert not (await cluster.step("rebalance"))["changed"]
 
-    run(scenario, 4, replicas=2)
+    run(scenario, replicas=2)
 
 
 @pytest.mark.parametrize("step", ["rebalance", "finish"])
@@ -190,4 +186,4 @@ def test_rebalance_keeps_anonymous_volumes(run, step, volume):
         await cluster.step(step, availability="active")
         assert (cluster.list_nodes("web") == [source] * 2) == (volume != "ephemeral")
 
-    run(scenario, 15)
+    run(scenario)

@@ -1,7 +1,9 @@
 """What stops a version from replacing another, and a manager from restarting."""
 
+import contextlib
 import copy
 import json
+import re
 from collections import defaultdict
 from types import SimpleNamespace
 
@@ -21,6 +23,7 @@ from swarm_agent.version import compute_version
 from tests.ansible.test_last_good import Api, Host
 from tests.lib.distribution import ROOT
 
+FAILS = "echo unreadable >&2; exit 1"
 RESTART = [(swarm_unit.AGENT, "restart")]
 
 
@@ -30,35 +33,60 @@ def state(tmp_path, monkeypatch):
     directory.mkdir()
     (directory / "membership.json").write_text('{"join_port": 2377}')
     monkeypatch.setattr(_upgrade, "STATE", directory)
+    monkeypatch.setattr(_upgrade, "CONFIGURATION", directory / "agent.toml")
     return directory
 
 
-def write_version(directory, level, required):
-    """A version that knows ``level``. Its state check reports ``required``, or fails if that is None."""
-    check = f"echo '{json.dumps({'RequiredLevel': required})}'" if required else "echo unreadable >&2; exit 1"
+def write_version(directory, check="true"):
+    """A version whose state check runs this shell command."""
     python = directory / "bin" / "python3"
     python.parent.mkdir(parents=True, exist_ok=True)
-    python.write_text(f'#!/bin/sh\nif [ "$2" = -m ]; then {check}; else echo {level}; fi\n')
+    python.write_text(f'#!/bin/sh\nif [ "$2" = -m ]; then {check}; fi\n')
     python.chmod(0o755)
     return directory
 
 
 @pytest.mark.parametrize(
-    ("wanted", "current", "working", "reason"),
+    ("wanted", "current", "reason"),
     [
-        ((4, 1), (1, None), True, ""),
-        ((4, None), (1, None), True, "unreadable"),
-        ((4, None), (4, 4), False, "unreadable"),
-        ((4, None), (4, None), True, ""),  # the role may be about to correct agent.toml
-        ((4, None), (1, None), False, ""),
-        ((1, None), (4, 1), True, ""),
-        ((1, None), (4, 4), False, "it knows feature level 1, and the state needs level 4"),
-        ((0, None), (4, 1), True, "it uses another state format"),
+        (("0.13.0+a", "true"), ("0.1.0+a", FAILS), ""),
+        (("0.13.0+a", FAILS), ("0.1.0+a", FAILS), "unreadable"),
+        (("0.12.0+a", FAILS), ("0.13.0+a", "true"), "unreadable"),
+        (("0.13.0+a", FAILS), ("0.12.0+a", FAILS), ""),  # the role may be about to correct agent.toml
+        (
+            ("0.11.0+a", "true"),
+            ("0.13.0+a", "true"),
+            "the earliest version that these playbooks install is 0.12.0",
+        ),
     ],
 )
-def test_incompatible_version_is_named(tmp_path, wanted, current, working, reason):
-    versions = write_version(tmp_path / "wanted", *wanted), write_version(tmp_path / "current", *current)
-    assert _upgrade.find_incompatibility(*versions, "", working=working) == reason
+def test_incompatible_version_is_named(tmp_path, wanted, current, reason):
+    versions = [write_version(tmp_path / name, check) for name, check in (wanted, current)]
+    assert _upgrade.find_incompatibility(*versions, "") == reason
+
+
+def test_state_is_checked_without_the_pin_that_the_role_removes(tmp_path):
+    _upgrade.CONFIGURATION.write_text("feature_level = 12\njoin_port = 2377\n")
+    wanted = write_version(tmp_path / "0.13.0+a", 'xargs <"$6" >&2; exit 1')
+    assert _upgrade.find_incompatibility(wanted, tmp_path / "0.10.0+a", "") == "join_port = 2377"
+
+
+@pytest.mark.parametrize(
+    ("running", "installed", "role", "pin", "level", "is_due"),
+    [
+        ("0.12.0+a", "0.12.0+a", "manager", 14, 14, False),
+        ("0.11.0+a", "0.12.0+a", "worker", 0, None, True),
+        ("", "0.9.0+a", "worker", 0, None, True),
+        ("", "0.12.0+a", "manager", 13, None, True),
+        ("", "0.12.0+a", "worker", 13, None, False),
+        ("0.12.0+a", "0.12.0+a", "manager", 0, 13, True),
+    ],
+)
+def test_host_is_judged_by_its_release(state, running, installed, role, pin, level, is_due):
+    (state / "membership.json").write_text(json.dumps({"role": role}))
+    (state / "current").symlink_to(installed)
+    _upgrade.CONFIGURATION.write_text(f"feature_level = {pin}\n" if pin else "")
+    assert _upgrade.inspect_migration(state, running, level)["is_due"] == is_due
 
 
 @pytest.fixture
@@ -105,16 +133,31 @@ def test_host_after_a_failed_one_keeps_its_version(unit, host):
 def test_no_rollback_once_the_level_has_risen(unit, host):
     host.last_good.record()
     host.install("2", "new")
-    write_version(host.program / "1", 1, None)
-    write_version(host.program / "2", 4, 4)
+    write_version(host.program / "1", FAILS)
+    write_version(host.program / "2")
     assert "Not rolled back" in unit.go_back([swarm_unit.AGENT], ["member"])
     assert host.present[:2] == ("2", "new")
 
 
-def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch):
+@pytest.fixture
+def migration(host, monkeypatch):
+    """Its ``running`` is the version of the agent's process, and its ``deleted`` are nftables tables."""
+
+    def run(words, *_):
+        made.deleted += re.findall(r"delete table (\w+ \w+)", words[1])
+        return SimpleNamespace(returncode=0, stdout="table ip swarm {\n}\ntable ip6 swarm {\n}\n")
+
+    params = {"program": str(host.program), "files": [str(host.file)], "nodes": ["n1"], "unlock_key": ""}
+    made = swarm_migration.Migration(params)
+    made.running, made.deleted = "1", []
     monkeypatch.setattr(swarm_migration, "systemctl", lambda *_: None)
-    monkeypatch.setattr(swarm_migration, "LATER_TABLES", ())
-    migration = swarm_migration.Migration({"program": str(host.program), "files": [str(host.file)]})
+    monkeypatch.setattr(swarm_migration, "_commands", SimpleNamespace(run=run))
+    monkeypatch.setattr(_upgrade, "find_running", lambda: made.running)
+    monkeypatch.setattr(_upgrade, "serve_dns", lambda _: contextlib.nullcontext())
+    return made
+
+
+def test_repeated_migration_reverts_to_the_latest_state(state, host, migration):
     (state / "membership.json").write_text('{"front_door_port": 2377}')
     (state / "raft").mkdir()
     for log in ("first attempt", "second attempt"):
@@ -122,21 +165,33 @@ def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch
         migration.prepare()
         host.install("2", "new")
         migration.stop()
+    migration.start()
     write_atomically(state / "membership.json", b'{"join_port": 2377}')
     (state / "raft" / "2.wal").write_text("migrated")
-    assert migration.inspect()["host"]["needed"]
+    assert _upgrade.has_started("")
+    assert migration.assess()["can_revert"]
     migration.revert()
+    migration.start()
     assert [path.read_text() for path in state.glob("raft/*")] == ["second attempt"]
     assert b"front_door_port" in read_written(state / "membership.json")
     assert host.present[:2] == ("1", "old")
+    assert not _upgrade.has_started("1")
+    assert sorted(migration.deleted) == ["bridge swarm", "inet swarm_guard"]
 
 
-def test_undeletable_stale_copy_stops_the_migration(state, host, monkeypatch):
+def test_state_is_not_copied_once_a_reboot_has_started_the_new_version(host, migration):
+    migration.prepare()
+    host.install("2", "new")
+    migration.running = "2"
+    migration.stop()
+    migration.running = ""
+    assert not migration.assess()["can_revert"]
+
+
+def test_undeletable_stale_copy_stops_the_migration(migration, monkeypatch):
     def refuse(*_, **__):
         raise PermissionError
 
-    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
-    (state / "membership.json").write_text('{"front_door_port": 2377}')
     migration.copy.mkdir(parents=True)
     with monkeypatch.context() as patch:
         patch.setattr("os.rmdir", refuse)
@@ -144,38 +199,46 @@ def test_undeletable_stale_copy_stops_the_migration(state, host, monkeypatch):
             migration.prepare()
 
 
-def fake_manager(stored, level):
-    swarm = {"Version": {"Index": 1}, "Swarm": {"FeatureLevel": level}}
+def fake_manager(stored):
     return SimpleNamespace(
-        get=lambda _: {"Spec": copy.deepcopy(stored), **swarm},
+        get=lambda _: {"Spec": copy.deepcopy(stored), "Version": {"Index": 1}},
         call=lambda *request: stored.update(request[-1]),
         exchange=lambda *_: (SimpleNamespace(status=200), b'{"UnlockKey": ""}'),
     )
 
 
-@pytest.mark.parametrize(("level", "seconds"), [(13, 300), (14, 7)])
-def test_heartbeat_is_lengthened_only_below_level_14(host, level, seconds):
+def test_heartbeat_is_lengthened_only_for_running_nodes(migration):
     stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
-    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
-    migration.agent = fake_manager(stored, level)
-    assert migration.hold()["held"] == (level == 13)
-    assert stored["Dispatcher"]["HeartbeatPeriod"] == seconds * 10**9
-
-
-def test_leftover_period_is_restored_after_the_level_has_risen(host):
-    stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
-    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
-    migration.agent = fake_manager(stored, 13)
+    migration.agent, migration.params["nodes"] = fake_manager(stored), []
+    migration.hold()
+    assert stored == {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
+    migration.params["nodes"] = ["n1"]
     migration.hold()
     assert stored["Dispatcher"]["HeartbeatPeriod"] == heartbeat_period.LENGTHENED
     assert list(stored["Labels"]) == [heartbeat_period.SAVED_LABEL]
-    migration.agent = fake_manager(stored, 14)
-    assert migration.hold()["held"]
-    migration.release()
-    assert stored == {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
 
 
-@pytest.mark.parametrize(("status", "warns"), [(200, False), (404, False), (501, False), (503, True)])
+def test_singletons_and_all_writers_of_a_volume_that_fails_over_are_leased():
+    def mounting(**more):
+        return {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "data", **more}]}}
+
+    specs = {
+        "strict": ({"swarm-agent.singleton": "strict"}, {"ContainerSpec": {}}),
+        "ended": ({"swarm-agent.singleton": "strict"}, {"ContainerSpec": {}}),
+        "db": ({"swarm-agent.volume.failover": "auto"}, mounting()),
+        "writer": ({}, mounting()),
+        "reader": ({}, mounting(ReadOnly=True)),
+        "plain": ({}, mounting(Source="other")),
+    }
+    services, tasks = [], []
+    for name, (labels, template) in specs.items():
+        status = {"State": "shutdown" if name == "ended" else "running"}
+        services.append({"ID": name, "Spec": {"Name": name, "Labels": labels, "TaskTemplate": template}})
+        tasks.append({"ServiceID": name, "NodeID": "n1", "Status": status, "Spec": template})
+    assert [name for _, name in swarm_migration.list_leased(services, tasks)] == ["strict", "db", "writer"]
+
+
+@pytest.mark.parametrize(("status", "warns"), [(200, False), (503, True)])
 def test_restart_is_announced_and_a_leaderless_manager_is_unlocked(monkeypatch, status, warns):
     def exchange(_client, _method, url, data, _headers):
         events.append((url, data and json.loads(data)))
@@ -201,11 +264,10 @@ def test_restart_is_announced_and_a_leaderless_manager_is_unlocked(monkeypatch, 
 
 
 @pytest.mark.parametrize(("port_key", "seconds"), [("join_port", 7), ("front_door_port", 300)])
-def test_heartbeat_is_restored_except_on_format_1(state, host, port_key, seconds):
+def test_heartbeat_is_restored_except_on_format_1(state, migration, port_key, seconds):
     (state / "membership.json").write_text(json.dumps({port_key: 2377}))
     stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
-    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
-    migration.agent = fake_manager(stored, 1)
+    migration.agent = fake_manager(stored)
     migration.hold()
     migration.hold()
     migration.release()

@@ -14,11 +14,11 @@ def test_one_working_manager_is_asked_with_the_new_rules(tmp_path, mode):
     results = {
         "m1 swarm_upgrade_info 1": {"needs_program": True, "lines": []},
         "m1 swarm_upgrade_info 2": {"lines": ["  db: host path /srv/db"]},
-        "swarm_migration": {"failed": True, "msg": "the end of this test"},
+        "swarm_program": {"failed": True, "msg": "the end of this test"},
     }
     (tmp_path / "results.json").write_text(json.dumps(results))
     run = run_playbook(tmp_path, INVENTORY, "swarm.cluster.upgrade", *mode)
     assert run.output.count("db: host path /srv/db") == 1, run.output
     calls = [call for call in run.list_calls() if call[1] not in ("probe", "swarm_host_info")]
     assert calls[:2] == [("m1", "swarm_upgrade_info")] * 2
-    assert {module for _, module in calls[2:]} == {"swarm_migration"}
+    assert {module for _, module in calls[2:]} == {"swarm_program"}

@@ -1,4 +1,4 @@
-"""Containers on attachable overlays while a swarm of the latest release is upgraded host by host."""
+"""Containers on attachable overlays that were created before the upgrade from 0.1, beside later ones."""
 
 import signal
 
@@ -13,15 +13,20 @@ from tests.cluster.test_attached_containers import address, create_overlay, insp
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.part("cluster-network")]
 
 
-def upgrade(host):
-    host.kill_agent(signal.SIGTERM)
-    host.kill_netd()
-    host.source = ROOT
-    host.start_netd()
-    host.start_agent()
-    until(
-        lambda: "front" in inspect(host, f"old{host.number}")["NetworkSettings"]["Networks"], "a session", 60
-    )
+def upgrade(lab):
+    for host in lab.hosts.values():
+        host.kill_agent(signal.SIGTERM)
+    for host in lab.hosts.values():
+        host.kill_netd()
+        host.source = ROOT
+        host.start_netd()
+        host.start_agent()
+    for host in lab.hosts.values():
+        until(
+            lambda h=host: "front" in inspect(h, f"old{h.number}")["NetworkSettings"]["Networks"],
+            "a session",
+            60,
+        )
 
 
 def check_pool(members):
@@ -31,8 +36,7 @@ def check_pool(members):
         assert all(responds(host.in_container(name), one) for one in expected)
 
 
-@pytest.mark.parametrize("order", [(1, 2), (2, 1)], ids=["manager first", "worker first"])
-def test_old_and_new_containers_work_together(tmp_path, order):
+def test_old_and_new_containers_work_together(tmp_path):
     if not released.is_available(released.LAST_0_1):
         pytest.skip("not applicable: the checkout lacks the released commit")
     with swarm_lab(tmp_path, (1, 2), source=released.check_out(released.LAST_0_1)) as lab:
@@ -49,14 +53,13 @@ def test_old_and_new_containers_work_together(tmp_path, order):
                 members.append((host, f"{prefix}{number}"))
 
         add_members("old", "-p8080:7000")
-        upgrade(lab[order[0]])
-        add_members("mixed")
+        upgrade(lab)
+        until(lambda: lab[1].get("/info")["Swarm"]["FeatureLevel"] == features.CURRENT, "the new level", 60)
+        add_members("new")
         for host, name in members:
             host.swarm("stop", name)
             host.swarm("start", name)
         check_pool(members)
-        upgrade(lab[order[1]])
-        until(lambda: lab[1].get("/info")["Swarm"]["FeatureLevel"] >= features.LEVEL_4, "the new level", 60)
 
         for host, name in members[:2]:
             host.swarm("network", "connect", "--alias=pair", "back", name)

@@ -22,6 +22,10 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.xdist_group("fir
 
 CLIENT = (sys.executable, str(Path(__file__).with_name("upgrade_client.py")))
 PATHS = ("/swarm", "/services", "/secrets", "/networks/app")
+RESTARTED_TOGETHER = (
+    *(released.FORMAT_1, released.FORMAT_2, released.LAST_0_3, released.LAST_0_7),
+    *(released.LAST_0_8, released.LAST_0_9, released.LAST_0_10, released.LAST_0_11),
+)
 
 
 @contextlib.contextmanager
@@ -122,7 +126,7 @@ def read_level(lab):
 
 def wait_until_upgraded(lab):
     side_by_side(wait_for_node, lab.hosts.values())
-    until(lambda: read_level(lab) == features.latest(), "the feature level to rise", 60)
+    until(lambda: read_level(lab) == features.CURRENT, "the feature level to rise", 60)
     until(lambda: lab[1].ctl("versions").count(compute_version()) == 3, "the new version on all nodes", 60)
 
 
@@ -134,31 +138,8 @@ def assert_new_task_finds_its_data(lab):
     assert execute_in_db(lab, "busybox nc -w 5 web 7000 </dev/null").startswith("web ")
 
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        released.LATEST,
-        *(
-            pytest.param(older, marks=pytest.mark.part("upgrade"))
-            for older in (
-                released.LAST_0_7,
-                released.LAST_0_8,
-                released.LAST_0_9,
-                released.LAST_0_10,
-                released.LAST_0_11,
-                released.LAST_0_7_1,
-                released.LAST_0_7_0,
-                released.LAST_0_6,
-                released.LAST_0_5,
-                released.LAST_0_4,
-                released.LAST_0_3,
-                released.LAST_0_2,
-            )
-        ),
-    ],
-)
-def test_rolling_upgrade(tmp_path_factory, release):
-    with released_swarm(tmp_path_factory.mktemp("up"), release) as lab:
+def test_rolling_upgrade(tmp_path_factory):
+    with released_swarm(tmp_path_factory.mktemp("up"), released.LATEST) as lab:
         previous, level = lab[1].source, read_level(lab)
         # Host 2 is rolled back once, and reads what the new version has written.
         steps = ((2, ROOT), (1, ROOT), (2, previous), (3, ROOT), (2, ROOT))
@@ -176,9 +157,11 @@ def test_rolling_upgrade(tmp_path_factory, release):
 
 
 @pytest.mark.part("upgrade")
-def test_restart_from_format_1_adopts_the_network(tmp_path_factory):
-    engines = dict.fromkeys((1, 2, 3), releases.UNPATCHED_ENGINE)
-    with released_swarm(tmp_path_factory.mktemp("up"), released.FORMAT_1, engines) as lab:
+@pytest.mark.parametrize("release", RESTARTED_TOGETHER)
+def test_joint_restart_adopts_the_network(tmp_path_factory, release):
+    is_unpatched = release in released.WITHOUT_GATEWAY
+    engines = dict.fromkeys((1, 2, 3), releases.UNPATCHED_ENGINE) if is_unpatched else None
+    with released_swarm(tmp_path_factory.mktemp("up"), release, engines) as lab:
         with undisturbed(lab):
             side_by_side(lambda host: host.kill_agent(signal.SIGTERM), lab.hosts.values())
             side_by_side(switch, lab.hosts.values())

@@ -89,7 +89,7 @@ def finish_upgrade(site):
         lab.play()
     assert event.problems == []
     assert list_upgraded(lab) == set(lab.present)
-    assert lab.get("/info")["Swarm"]["FeatureLevel"] == features.latest()
+    assert lab.get("/info")["Swarm"]["FeatureLevel"] == features.CURRENT
     assert list(find_losses(specs, read_specs(lab))) == []
 
 

@@ -186,7 +186,7 @@ def _cut_while_everything_differs(world: World, name: str) -> Play:
 
 def test_a_cut_while_everything_differs(world: World) -> None:
     """All files are written by then, and the agent still runs with the former ones."""
-    stopped = _cut_while_everything_differs(world, "Lengthen the heartbeat period below feature level 14")
+    stopped = _cut_while_everything_differs(world, "Set the silence of notifications")
     assert stopped.code != 0, stopped.said
 
 

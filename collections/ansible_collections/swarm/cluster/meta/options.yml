@@ -21,11 +21,17 @@ scale:
     default: 600
 upgrade:
   cluster_backup:
-    description: For a migration from state format 1, the backup to write first, as in C(backup.yml).
+    description: For an upgrade from a release before 0.12, the backup to write first, as in C(backup.yml).
     type: path
   cluster_backup_key:
     description: That backup's key, as in C(backup.yml).
     type: path
+  cluster_restart_leased:
+    description: >-
+      Whether an upgrade from a release before 0.12 may kill the tasks that have a lease. They start again when
+      the swarm has a leader.
+    type: bool
+    default: false
   cluster_switch:
     description: >-
       Whether data switches to its standby before an agent restarts. Otherwise its tasks keep running, but are

@@ -40,8 +40,7 @@
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
-    # The roles reuse the facts of the checks, unless the end of an upgrade has outdated them.
-    cluster_has_facts: "{{ not cluster_comparison.has_unfinished_upgrade | default(true) }}"
+    cluster_has_facts: true  # the roles reuse those of the checks
   pre_tasks:
     - name: Check and compare each host, and end the play for those without drift
       ansible.builtin.import_tasks: tasks/prepare.yml

@@ -2,7 +2,7 @@
 # Upgrades the agent to this collection's version and the engine to the newest packages, one host at a time
 # (docs/upgrading.md). A host is drained only for a new engine; -e cluster_engine=false upgrades no engine.
 # The run stops at the first host that fails. An agent that does not work is rolled back.
-# A swarm of state format 1 is first backed up (cluster_backup, cluster_backup_key) and migrated as a whole.
+# Agents of a release before 0.12 restart together instead, after a backup (cluster_backup, cluster_backup_key).
 # Unless the inventory opts out, the swarm encrypts afterwards, for which all nodes are checked before any change.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
@@ -36,6 +36,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Check the pin of the feature level
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: pin.yml
+
     - name: Check that no reachable port closes
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
@@ -51,11 +56,23 @@
       vars:
         cluster_playbook: upgrade
 
+    - name: Select the agents that must restart together
+      ansible.builtin.import_tasks: tasks/plan_migration.yml
+
     - name: Check that the swarm can encrypt, or store its opt-out
       ansible.builtin.import_tasks: tasks/check_encryption.yml
 
-    - name: Migrate an earlier state format
-      ansible.builtin.import_tasks: tasks/check_format.yml
+    - name: Upgrade the agents of releases before 0.12
+      ansible.builtin.include_tasks: tasks/migrate_agents.yml
+      when: cluster_migration.hosts | length > 0
+
+    - name: Remove the copies of an interrupted run
+      swarm.cluster.swarm_migration:
+        step: finish
+      when: inventory_hostname in cluster_migration.finished
+
+    - name: Restore the heartbeat period after an interrupted run
+      ansible.builtin.import_tasks: tasks/release_heartbeat.yml
 
     - name: Check for an agent update
       ansible.builtin.include_role:
@@ -81,6 +98,10 @@
          | first | default({}) }}
   roles: [pipelining]
   tasks:
+    - name: End the play if it needs the agents that check mode has not upgraded
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode and cluster_migration.hosts | length > 0
+
     - name: Replace the agent while its tasks keep running
       when:
         - swarm_agent_outdated
@@ -127,6 +148,10 @@
          or 'swarm-agent.before-maintenance' in cluster_node.Spec.Labels | default({}, true) }}
   roles: [pipelining]
   tasks:
+    - name: End the play if it needs the agents that check mode has not upgraded
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode and cluster_migration.hosts | length > 0
+
     - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml
 

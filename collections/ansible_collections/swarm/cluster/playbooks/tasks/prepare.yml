@@ -40,6 +40,13 @@
   ansible.builtin.meta: end_play
   when: not (cluster_comparison.has_work or cluster_encryption.checks_nodes or cluster_encryption.opts_out)
 
+- name: Check that the agents can be replaced one at a time
+  tags: [always]
+  swarm.cluster.swarm_migration:
+    step: check
+  run_once: true
+  any_errors_fatal: true
+
 - name: Check that no reachable port closes
   tags: [agent]
   ansible.builtin.import_role:
@@ -68,10 +75,10 @@
     name: swarm.cluster.swarm_agent
     tasks_from: ports.yml
 
-- name: Finish an interrupted upgrade
+- name: Restore the heartbeat period after an interrupted upgrade
   tags: [agent]
   ansible.builtin.include_tasks:
-    file: check_format.yml
+    file: release_heartbeat.yml
     apply:
       tags: [agent]
   when: cluster_comparison.has_unfinished_upgrade | default(false)

@@ -4,16 +4,12 @@
 from __future__ import annotations
 
 import copy
-import re
 from typing import Any
 
 Json = dict[str, Any]
 
-# Service label with the id of the node that the service is pinned to. Released agents reject unknown
-# labels that begin with "swarm-agent.".
+# A stored spec has this label, and a constraint to that node id, if a maintenance before 0.2 was interrupted.
 PIN_LABEL = "swarm-agent-maintenance-pin"
-VOLUME_TRACKING_LEVEL = 4
-MANAGED_VOLUME_LEVEL = 5
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"  # so that an interrupted run can continue
 AFFINITY_LABEL = "swarm-agent.volume-affinity"
@@ -68,27 +64,14 @@ def can_rebalance(service: Json) -> bool:
     return count_replicas(spec) > 1 and not has_data and not is_updating(service)
 
 
-def needs_pin(spec: Json) -> bool:
-    """Whether a scheduler below feature level 4 could move the service's task away from its volume."""
-    constraints = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()
-    if not is_stateful(spec) or any(re.match(r"\s*node\.(id|hostname)\s*==", c) for c in constraints):
-        return False
-    required = (spec.get("Labels") or {}).get(AFFINITY_LABEL) == "require"
-    return not required or any("{{" in name for name in list_local_volumes(spec))
-
-
-def set_pin(spec: Json, node_id: str, *, pinned: bool) -> Json:
-    """A copy of the spec with or without a constraint to the node. Neither change restarts a task there."""
+def remove_pin(spec: Json) -> Json:
+    """Return a copy of the spec without its pin and that constraint, which restarts no task."""
     spec = copy.deepcopy(spec)
-    constraint = f"node.id=={node_id}"
-    placement = spec["TaskTemplate"].setdefault("Placement", {})
-    placement["Constraints"] = [c for c in placement.get("Constraints") or () if c != constraint]
-    spec["Labels"] = {key: value for key, value in (spec.get("Labels") or {}).items() if key != PIN_LABEL}
-    if pinned:
-        placement["Constraints"].append(constraint)
-        spec["Labels"][PIN_LABEL] = node_id
-    elif not placement["Constraints"]:
-        del placement["Constraints"]
+    if node_id := (spec.get("Labels") or {}).pop(PIN_LABEL, None):
+        placement = spec["TaskTemplate"].setdefault("Placement", {})
+        placement["Constraints"] = [
+            c for c in placement.get("Constraints") or () if c != f"node.id=={node_id}"
+        ]
     return spec
 
 

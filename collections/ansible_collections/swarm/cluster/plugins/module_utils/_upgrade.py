@@ -5,31 +5,36 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import select
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _client,
+    _commands,
+    _process,
+    _release_check,
+)
 
+AGENT = "swarm-agent.service"
 SOCKET = "/run/swarm-agent/docker.sock"
 STATE = Path("/var/lib/swarm-agent")
+CONFIGURATION = Path("/etc/swarm-agent/agent.toml")
 MIGRATION = "migration"  # a directory in STATE, while a migration is unfinished
+PREVIOUS = "previous"  # a file there, with the version that ran before
+STARTED = "started"  # a file there, once the new version may have changed the state
 SAVED_HEARTBEAT = "swarm-agent-saved-heartbeat"  # a label of the swarm, so that any later run finds it
 CHECK_TIMEOUT_S = 300
 STANDBY_TIMEOUT_S = 30
 RESTART_S = 240  # how long the leader waits for a restarting agent; enough for a rollback too
 ANNOUNCE_TIMEOUT_S = 60  # the agent's own timeout is shorter, except on a very slow host
-FIRST_LEVEL_WITH_ANNOUNCEMENT = 14
-_FIRST_LEVEL_WITH_CHECK = 4
-# Prints 0 for a release of state format 1.
-_PRINT_LEVEL = "from swarm_agent.objects import features as f; print(getattr(f, 'latest', int)())"
-
-
-class StateCheck(NamedTuple):
-    error: str = ""
-    required_level: int = 0
+PREVIOUS_NAME = "0.12.0"  # the only release that can run beside this one
+PREVIOUS_COMMIT = "77386e4f"
+_PIN = re.compile(r"^[ \t]*feature_level[ \t]*=[ \t]*(\d+).*$", re.MULTILINE)
 
 
 def connect() -> Any:
@@ -43,12 +48,52 @@ def read_membership() -> dict[str, Any]:
         return {}
 
 
-def has_format_1() -> bool:
-    return "front_door_port" in read_membership()
+def is_too_old(version: str) -> bool:
+    """Whether a version, or the name of its directory, belongs to a release before the previous one."""
+    release = re.match(r"(\d+)\.(\d+)", version)
+    return release is not None and tuple(map(int, release.groups())) < _release_check.OLDEST_RELEASE
 
 
-def needs_migration() -> bool:
-    return has_format_1() or (bool(read_membership()) and (STATE / MIGRATION).exists())
+def find_running() -> str:
+    """Return the version of the agent's process; "" if it is stopped."""
+    return str((_process.units([AGENT])[AGENT]["process"] or {}).get("version", ""))
+
+
+def find_installed(directory: Path) -> str:
+    """Return the version that the agent starts with, even if its Python is gone; "" if there is none."""
+    return (directory / "current").resolve().name if (directory / "current").is_symlink() else ""
+
+
+def has_started(running: str) -> bool:
+    """Whether the new version of an unfinished migration has run, as it also does after a reboot."""
+    directory = STATE / MIGRATION
+    previous = _read(directory / PREVIOUS)
+    return (directory / STARTED).exists() or bool(previous and running and running != previous)
+
+
+def inspect_migration(directory: Path, running: str, level: int | None) -> dict[str, bool]:
+    """Return the facts that forbid a rolling restart. ``level``: the swarm's, if this host knows it."""
+    membership = read_membership()
+    is_held_back = membership.get("role") == "manager" and _has_low_pin(_read(CONFIGURATION))
+    is_old = is_held_back or is_too_old(running) or is_too_old(find_installed(directory))
+    return {
+        "is_due": bool(membership)
+        and (is_old or (level is not None and level < _release_check.OLDEST_LEVEL)),
+        "is_unfinished": bool(membership) and (STATE / MIGRATION).exists(),
+        "has_started": bool(membership) and has_started(running),
+    }
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text(errors="replace")
+    except OSError:
+        return ""
+
+
+def _has_low_pin(configuration: str) -> bool:
+    pin = _PIN.search(configuration)
+    return pin is not None and 0 < int(pin[1]) < _release_check.OLDEST_LEVEL
 
 
 def is_heartbeat_held(agent: Any) -> bool:
@@ -82,8 +127,7 @@ def announce_restart() -> str:
     try:
         agent.call("POST", "/swarm-agent/announce-restart", {"seconds": RESTART_S})
     except _client.ApiError as error:
-        if error.status not in (404, 501):  # an agent before 0.12, or a lower feature level
-            return f"the restart of the agent was not announced, so its tasks may move if it is slow: {error}"
+        return f"the restart of the agent was not announced, so its tasks may move if it is slow: {error}"
     return ""
 
 
@@ -94,48 +138,34 @@ def unlock(agent: Any, key: str) -> None:
             agent.call("POST", "/swarm/unlock", body={"UnlockKey": key})
 
 
-def _run(version: Path, *arguments: str, stdin: str = "") -> tuple[str, str]:
-    """Run a version's Python. Returns (output, error)."""
-    command = [str(version / "bin" / "python3"), "-I", *arguments]
+def _check_state(version: Path, unlock_key: str) -> str:
+    """Return why a version cannot use this host's state; "" if it can."""
+    command = [version / "bin" / "python3", "-I", "-m", "swarm_agent.daemon", "--check-state"]
+    configuration = _read(CONFIGURATION)
     try:
-        done = subprocess.run(
-            command, input=stdin, capture_output=True, text=True, timeout=CHECK_TIMEOUT_S, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        return "", str(error)
-    if done.returncode:
-        return "", done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}"
-    return done.stdout, ""
+        with tempfile.NamedTemporaryFile("w") as unpinned:
+            # The role refuses such a pin in the inventory, so it is about to remove this one.
+            if _has_low_pin(configuration):
+                print(_PIN.sub("", configuration), file=unpinned, flush=True)
+                command += ["--config", unpinned.name]
+            done = _commands.run(command, CHECK_TIMEOUT_S, data=unlock_key)
+    except OSError as error:
+        return str(error)
+    if not done.returncode:
+        return ""
+    return str(done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}")
 
 
-def _read_level(version: Path) -> int | None:
-    """The highest feature level that a version knows; None if it does not load."""
-    output, error = _run(version, "-c", _PRINT_LEVEL)
-    return None if error else int(output)
-
-
-def _check_state(version: Path, unlock_key: str) -> StateCheck:
-    output, error = _run(version, "-m", "swarm_agent.daemon", "--check-state", stdin=unlock_key)
-    return StateCheck(error) if error else StateCheck("", json.loads(output)["RequiredLevel"])
-
-
-def find_incompatibility(wanted: Path, current: Path, unlock_key: str, *, working: bool) -> str:
-    """Why version ``wanted`` must not replace ``current``; "" if it may. ``working``: the host is now."""
+def find_incompatibility(wanted: Path, current: Path, unlock_key: str) -> str:
+    """Why version ``wanted`` must not replace ``current``; "" if it may."""
     if not read_membership():
         return ""
-    level = _read_level(wanted)
-    if level is None or level >= _FIRST_LEVEL_WITH_CHECK:
-        error = _check_state(wanted, unlock_key).error
-        # What the current version cannot read either must not block a repair.
-        if error and (not working or (_read_level(current) or 0) >= _FIRST_LEVEL_WITH_CHECK):
-            return "" if _check_state(current, unlock_key).error else error
-        return error
-    if has_format_1() != (level == 0):
-        return "it uses another state format"
-    required = _check_state(current, unlock_key).required_level
-    if level and required > level:
-        return f"it knows feature level {level}, and the state needs level {required}"
-    return ""
+    if is_too_old(wanted.name):
+        return f"the earliest version that these playbooks install is {PREVIOUS_NAME}"
+    error = _check_state(wanted, unlock_key)
+    # What the current version cannot read either must not block a repair. A migration is no repair.
+    is_repair = error and not is_too_old(current.resolve().name) and _check_state(current, unlock_key)
+    return "" if is_repair else error
 
 
 def _stop(server: subprocess.Popen[bytes]) -> None:

@@ -30,8 +30,7 @@ options:
   path:
     description:
       - The file on the host. An existing one is replaced once the new backup is complete.
-      - If omitted, the state is stored in the backup target that has C(state_secret). Nothing changes if there is none, or, with a
-        warning, below feature level 10.
+      - If omitted, the state is stored in the backup target that has C(state_secret). Nothing changes if there is none.
     type: path
   key_file:
     description:
@@ -75,15 +74,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _out
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
-TARGET_LEVEL = 10
-
-
-def store_in_target(module, client, level):
+def store_in_target(module, client):
     labels = client.get("/swarm")["Spec"].get("Labels") or {}
     if not any(key.startswith("swarm-agent.backup-target.") and key.endswith(".state-secret") for key in labels):
-        return {"changed": False, "size": 0}
-    if level < TARGET_LEVEL:
-        module.warn(f"the state was not stored in the backup target: the swarm is at feature level {level}, not {TARGET_LEVEL}")
         return {"changed": False, "size": 0}
     if module.check_mode:
         return {"changed": True, "size": 0}
@@ -95,7 +88,7 @@ def run(module):
     client = _client.Client.of(module)
     info = _client.require_manager(client, any_release=True)
     if module.params["path"] is None:
-        return store_in_target(module, client, info["Swarm"].get("FeatureLevel", 1))
+        return store_in_target(module, client)
     if module.check_mode:
         return {"changed": True, "size": 0}
     _swarmctl.must_run(module, ["backup", "--key-file", module.params["key_file"], module.params["path"]], module.params["wait_timeout"])

@@ -98,7 +98,9 @@ def judge(client: _client.Client, encryption: Json, *, is_partial: bool) -> tupl
 def inspect(client: _client.Client, wait_s: float, *, is_partial: bool = False) -> Json:
     deadline = time.monotonic() + wait_s
     while True:
-        encryption = _encryption.read_state(client, _client.require_manager(client)["Swarm"])
+        # Without a wait, this is the check before an upgrade.
+        swarm = _client.require_manager(client, any_release=not wait_s)["Swarm"]
+        encryption = _encryption.read_state(client, swarm)
         if not wait_s:
             return {"changed": False, "encryption": encryption}
         summary, awaited = judge(client, encryption, is_partial=is_partial)

@@ -492,10 +492,12 @@ def main():
         "daemon_json": settings,
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),
         "stored": read_stored_membership(),
-        "unfinished_upgrade": "agent" in params["checks"] and (_upgrade.needs_migration() or _upgrade.is_heartbeat_held(_upgrade.connect())),
         "ssh_accounts": list_ssh_accounts(),
         "time": time.time(),
     }
+    running, level = (units[UNITS[0]]["process"] or {}).get("version", ""), facts["swarm"].get("encryption", {}).get("level")
+    facts["migration"] = _upgrade.inspect_migration(Path("/opt/swarm-agent"), running, level)
+    facts["unfinished_upgrade"] = "agent" in params["checks"] and (any(facts["migration"].values()) or _upgrade.is_heartbeat_held(_upgrade.connect()))
     module.exit_json(changed=False, ansible_facts={"cluster_host": facts})
 
 

@@ -79,15 +79,20 @@ from ansible_collections.swarm.cluster.plugins.module_utils._private_options imp
 
 Json = dict[str, Any]
 IMAGES = "/swarm-agent/images"
-LEVEL = 8
 PIECE = 4 << 20
 HOLD_TIMEOUT_S = 120
 
 
 def list_uploaded(client: _client.Client) -> list[Json]:
-    if _client.require_manager(client, any_release=True)["Swarm"].get("FeatureLevel", 1) < LEVEL:
+    """Return the images. The backup before an upgrade may meet a swarm that has no image store."""
+    _client.require_manager(client, any_release=True)
+    try:
+        images = client.get(IMAGES)
+    except ApiError as error:
+        if error.status not in (404, 501):
+            raise
         return []
-    return [image for image in client.get(IMAGES) if image["Repository"].startswith("swarm.internal/")]
+    return [image for image in images if image["Repository"].startswith("swarm.internal/")]
 
 
 def describe(image: Json) -> str:
@@ -98,7 +103,7 @@ def survey(client: _client.Client, job: Json) -> Json:
     """Return the blobs of each image or, for a restore, those that no manager has, and the images in use."""
     found, current = {}, []
     for image in list_uploaded(client):
-        if image.get("Current", image["Services"]):  # an older manager does not distinguish them
+        if image.get("Current"):
             current.append(describe(image))
         blobs = image["Blobs"]
         if job["lost"]:

@@ -119,7 +119,6 @@ silences:
   elements: dict
 """
 
-import functools
 import time
 from collections.abc import Callable
 
@@ -141,7 +140,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import 
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
-NOTIFICATIONS_LEVEL = 7
 NODE_STEPS = ("report", "switch", "start", "finish", "rebalance", "check_movable", "check_moved")
 SILENCE_STEPS = ("silence", "unsilence")
 SILENCE_MARGIN_S = 300
@@ -154,7 +152,7 @@ class MaintenanceModule:
     def __init__(self, module: AnsibleModule) -> None:
         self.module = module
         self.client = _client.Client.of(module)
-        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        _client.require_manager(self.client)
         self.node_id = module.params["node"]
         self.path = f"/nodes/{self.node_id}"
         self.node = self.client.get(self.path)
@@ -170,8 +168,7 @@ class MaintenanceModule:
     def report(self) -> None:
         found, awaited = [], self.list_awaited()
         names = {volume["Name"] for volume in awaited}
-        tracked = self.level >= _maintenance.VOLUME_TRACKING_LEVEL
-        for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
+        for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}):
             if _maintenance.moves_on_drain(volume, self.node):
                 continue
             if volume["Name"] in names or volume["Name"].startswith("/"):
@@ -184,8 +181,6 @@ class MaintenanceModule:
             spec = service["Spec"]
             paths = (one for one in _maintenance.list_writable_binds(spec) if one.rstrip("/") not in names)
             found += [f"bind mount {path} ({spec['Name']})" for path in paths]
-            if not tracked:
-                found += [f"volume {name} ({spec['Name']})" for name in _maintenance.list_local_volumes(spec)]
         if staying := [volume for volume in awaited if not _maintenance.moves_on_drain(volume, self.node)]:
             self.module.warn(
                 f"This data stays on {self.hostname}: {_removal.name_data(staying)}. "
@@ -209,7 +204,7 @@ class MaintenanceModule:
             )
 
     def report_diverged(self) -> None:
-        if self.level < _maintenance.VOLUME_TRACKING_LEVEL or _former_nodes.is_down(self.node):
+        if _former_nodes.is_down(self.node):
             return
         if names := _removal.list_diverged(self.client.get("/swarm-agent/volumes"), self.node_id):
             self.module.warn(
@@ -224,8 +219,6 @@ class MaintenanceModule:
 
     def list_awaited(self) -> list[Json]:
         """The volumes on the node that tasks would wait for."""
-        if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
-            return []
         specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
         return [
             volume
@@ -236,8 +229,6 @@ class MaintenanceModule:
 
     def list_global_only(self) -> list[Json]:
         """Return the volumes of global services of which no node that stays has a copy."""
-        if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
-            return []
         specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
         leaving, volumes = self.module.params["nodes"], self.client.get("/swarm-agent/volumes")
         return [one for one in volumes if _removal.is_only_global_copy(one, self.node_id, specs, leaving)]
@@ -295,26 +286,7 @@ class MaintenanceModule:
         added = {AVAILABILITY_LABEL: before}
         if before != "drain":  # otherwise the tasks would wait for ever
             added[MAINTENANCE_LABEL] = "true"
-            if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
-                self.pin([service for service in services if _maintenance.needs_pin(service["Spec"])])
         self.update(self.path, lambda now: {**now, "Labels": {**(now.get("Labels") or {}), **added}})
-
-    def pin(self, services: list[Json]) -> None:
-        """Substitute a constraint for the maintenance label, which older schedulers ignore."""
-        for service in services:
-            if _maintenance.count_replicas(service["Spec"]) > 1 or _maintenance.is_updating(service):
-                raise ApiError(
-                    f"{self.hostname} was not drained: service {service['Spec']['Name']} could start on an "
-                    "empty volume elsewhere. Preventing that needs feature level 4: run the playbook "
-                    "swarm.cluster.upgrade with cluster_engine=false and without swarm_agent_feature_level. "
-                    f"If the data is disposable, label the service {_maintenance.AFFINITY_LABEL}=ignore"
-                )
-        for service in services:
-            self.set_pin(service, pinned=True)
-            self.module.warn(
-                f"Service {service['Spec']['Name']} is constrained to {self.hostname} during maintenance. "
-                "This replaces the spec that docker service rollback returns to."
-            )
 
     def finish(self) -> None:
         spec = self.node["Spec"]
@@ -342,7 +314,7 @@ class MaintenanceModule:
             )
         for service in self.client.get("/services"):
             if (service["Spec"].get("Labels") or {}).get(_maintenance.PIN_LABEL) == self.node_id:
-                self.set_pin(service, pinned=False)
+                self.update(f"/services/{service['ID']}", _maintenance.remove_pin)
         self.update(self.path, restore)
         if availability == "active" and spec["Availability"] == "drain":
             self.rebalance("To")
@@ -409,10 +381,6 @@ class MaintenanceModule:
             < min(before[service["ID"]], _maintenance.count_replicas(service["Spec"]))
         ]
 
-    def set_pin(self, service: Json, *, pinned: bool) -> None:
-        edit = functools.partial(_maintenance.set_pin, node_id=self.node_id, pinned=pinned)
-        self.update(f"/services/{service['ID']}", edit)
-
     def update(self, path: str, edit: Callable[[Json], Json]) -> None:
         def attempt() -> None:
             current = self.client.get(path)
@@ -435,8 +403,7 @@ class MaintenanceModule:
 def set_silence(module: AnsibleModule) -> list[Json]:
     client, params = _client.Client.of(module), module.params
     client.patience = 5  # the work that follows may be what restores a leader
-    if _client.require_manager(client)["Swarm"].get("FeatureLevel", 1) < NOTIFICATIONS_LEVEL:
-        return []
+    _client.require_manager(client)
     found = client.get("/swarm-agent/notifications")
     silences: list[Json] = found["Silences"]
     if params["step"] == "silence":

@@ -289,17 +289,12 @@ def prepare_switch(module, directory, wanted):
     """Fail unless the version can take over the host's state, and record what a rollback returns to."""
     if not _upgrade.read_membership():
         return
-    if module.params["activate"] and _upgrade.has_format_1():
-        if (_upgrade.STATE / _upgrade.MIGRATION).exists():
-            return  # the migration has done both
-        module.fail_json(
-            msg="this host has state format 1, so all agents must be upgraded together: "
-            "run the playbook swarm.cluster.upgrade. The installed version is unchanged"
-        )
+    if module.params["activate"] and (_upgrade.STATE / _upgrade.MIGRATION).exists():
+        return  # the migration has done both
     agent = _upgrade.connect()
     working = _last_good.standing(agent)[0] == "member"
     reason = _upgrade.find_incompatibility(
-        Path(directory, wanted), Path(directory, "current"), _upgrade.fetch_unlock_key(agent), working=working
+        Path(directory, wanted), Path(directory, "current"), _upgrade.fetch_unlock_key(agent)
     )
     if reason:
         module.fail_json(

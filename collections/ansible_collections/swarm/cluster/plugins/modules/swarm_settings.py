@@ -444,7 +444,9 @@ def configure_fronts(module, client):
 def apply(module):
     wanted(module.params)
     client = _client.Client.of(module)
-    _client.require_manager(client)
+    # An upgrade stores the opt-out before it replaces the agents, and every release has that setting.
+    stated = {option for option, value in module.params.items() if value is not None and value != module.argument_spec[option].get("default")}
+    _client.require_manager(client, any_release=stated - set(_client.ARGUMENTS) == {"encrypt_networks"} and not module.params["encrypt_networks"])
     if module.params["resume"]:  # an earlier run has changed the root CA, and this one goes on waiting
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
     rotated = [option for option in ROTATE if module.params[option]]

@@ -298,7 +298,7 @@ class UnitModule:
         current = Path(self.params["program"], "current")
         if previous and previous != current.resolve().name:
             # The start of the last manager raises the feature level, even if it fails afterwards.
-            reason = _upgrade.find_incompatibility(current.with_name(previous), current, self.unlock_key, working=False)
+            reason = _upgrade.find_incompatibility(current.with_name(previous), current, self.unlock_key)
             if reason:
                 return "\nNot rolled back to version %s: %s" % (previous, reason)
         try:

@@ -64,17 +64,21 @@ from http import HTTPStatus
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _release_check
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
-FIRST_LEVEL_THAT_WAITS = 15
 HEADING = "After the upgrade, these services wait for the node with their data, and no longer start empty:"
 ADVICE = (
     "If a service's data is only a cache, give it the label swarm-agent.volume-affinity=prefer "
     "(in a Compose file, under deploy.labels). This restarts no task. "
     "An empty volume, or a host directory on a network file system, needs no label."
 )
+
+
+def is_upgraded(client: _client.Client) -> bool:
+    level = _client.require_manager(client, any_release=True)["Swarm"]["FeatureLevel"]
+    return bool(level > _release_check.OLDEST_LEVEL)
 
 
 def list_containers(module: AnsibleModule, client: _client.Client) -> Iterator[dict[str, Any]]:
@@ -95,7 +99,7 @@ def list_volumes(client: _client.Client) -> list[dict[str, Any]]:
     try:
         return list(client.get("/swarm-agent/volumes"))
     except ApiError as error:
-        if error.status != HTTPStatus.NOT_FOUND:  # an agent without a map of the data
+        if error.status != HTTPStatus.NOT_FOUND:  # the first releases track no volumes
             raise
         return []
 
@@ -132,10 +136,7 @@ def main() -> None:
     try:
         if module.params["program"]:
             waiting = find_waiting(module, client)
-        elif (
-            _client.require_manager(client, any_release=True)["Swarm"].get("FeatureLevel", 1)
-            < FIRST_LEVEL_THAT_WAITS
-        ):
+        elif not is_upgraded(client):
             module.exit_json(changed=False, waiting={}, lines=[], needs_program=True)
     except (ApiError, OSError) as error:
         module.warn(f"cannot list the services that will begin to wait for their data: {error}")

@@ -81,7 +81,7 @@ swarm_agent_timing: lan
 # New advertise address of a host whose address changed after it joined. readdress.yml sets it.
 swarm_agent_advertise_addr: ""
 
-# Maximum feature level, to keep a downgrade possible. 0 selects the latest.
+# Maximum feature level. 14 keeps a downgrade to 0.12 possible, and 0 selects the latest.
 swarm_agent_feature_level: 0
 
 # Raft log entries to skip, as INDEX:DIGEST from the agent's log. Only for recovery when all managers fail on

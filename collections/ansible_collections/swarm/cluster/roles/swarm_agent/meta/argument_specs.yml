@@ -158,7 +158,7 @@ argument_specs:
         type: str
         default: ""
       swarm_agent_feature_level:
-        description: Maximum feature level, to keep a downgrade possible. 0 selects the latest.
+        description: Maximum feature level. 14 keeps a downgrade to 0.12 possible, and 0 selects the latest.
         type: int
         default: 0
       swarm_agent_generic_resources:

@@ -6,6 +6,9 @@
   vars:
     swarm_agent_specs: "{{ lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') }}"
 
+- name: Check the pin of the feature level
+  ansible.builtin.import_tasks: pin.yml
+
 - name: Check the agent's source
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"

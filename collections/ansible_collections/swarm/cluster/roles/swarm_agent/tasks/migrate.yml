@@ -1,5 +1,5 @@
 ---
-# For playbooks/tasks/migrate_format.yml, which sets swarm_agent_migration. A failure on one host rolls back all.
+# For playbooks/tasks/migrate_agents.yml, which sets swarm_agent_migration. A failure on one host rolls back all.
 - name: Migrate the hosts
   any_errors_fatal: true
   when: inventory_hostname in swarm_agent_migration.hosts
@@ -8,9 +8,11 @@
       program: "{{ swarm_agent_directory }}"
       files: "{{ swarm_agent_own_files }}"
   vars:
+    # The coordinator may be outside this run, so one host delegates to it.
+    swarm_agent_delegates: "{{ swarm_agent_migration.coordinator != '' and inventory_hostname == swarm_agent_migration.hosts[0] }}"
     swarm_agent_unlock_key: >-
-      {{ hostvars[swarm_agent_migration.coordinator].swarm_agent_held.unlock_key | default('')
-         if swarm_agent_migration.coordinator and cluster_format.host.manager else '' }}
+      {{ hostvars[swarm_agent_migration.hosts[0]].swarm_agent_held.unlock_key | default('')
+         if ansible_facts.cluster_host.stored.role == 'manager' else '' }}
   block:
     - name: Run preflight checks
       ansible.builtin.import_tasks: preflight.yml
@@ -31,9 +33,11 @@
     - name: Lengthen the heartbeat period
       swarm.cluster.swarm_migration:
         step: hold
+        nodes: "{{ swarm_agent_migration.running }}"
+      delegate_to: "{{ swarm_agent_migration.coordinator or inventory_hostname }}"
       register: swarm_agent_held
       no_log: true
-      when: inventory_hostname == swarm_agent_migration.coordinator
+      when: swarm_agent_delegates
 
     - name: Switch to the new version
       block:
@@ -45,7 +49,7 @@
             units: [swarm-agent-wireguard.service]
             state: started
             enabled: true
-          when: swarm_agent_wireguard_go
+          when: swarm_agent_has_tunnel
 
         - name: Stop all agents and copy their state
           swarm.cluster.swarm_migration:
@@ -61,21 +65,29 @@
           swarm.cluster.swarm_migration:
             step: verify
             nodes: "{{ swarm_agent_migration.nodes }}"
-      rescue:
-        - name: Check which hosts are reachable
+            version: "{{ swarm_agent_program.wanted }}"
+            unlock_key: "{{ swarm_agent_unlock_key }}"
+
+        - name: Wait until the leader has all nodes
           swarm.cluster.swarm_migration:
-            step: inspect
-          register: swarm_agent_reached
+            step: verify
+            nodes: "{{ swarm_agent_migration.nodes }}"
+            version: "{{ swarm_agent_program.wanted }}"
+          delegate_to: "{{ swarm_agent_migration.coordinator or inventory_hostname }}"
+          when: swarm_agent_delegates and swarm_agent_migration.coordinator not in swarm_agent_migration.hosts
+      rescue:
+        - name: Check which hosts can return to their state
+          swarm.cluster.swarm_migration:
+            step: assess
+          register: swarm_agent_assessed
 
         # A host that became unreachable after the start may hold a newer log than the copies.
         - name: Decide whether to roll back
           ansible.builtin.set_fact:
             swarm_agent_rolled_back: >-
-              {{ swarm_agent_migration.reversible
-                 and (swarm_agent_started is not defined or swarm_agent_unreached | length == 0) }}
-          vars:
-            swarm_agent_unreached: >-
-              {{ swarm_agent_migration.hosts | map('extract', hostvars) | rejectattr('swarm_agent_reached.host', 'defined') }}
+              {{ swarm_agent_migration.is_reversible
+                 and swarm_agent_migration.hosts | map('extract', hostvars)
+                     | map(attribute='swarm_agent_assessed.can_revert', default=swarm_agent_started is not defined) is all }}
 
         - name: Restore the previous version and its state
           swarm.cluster.swarm_migration:
@@ -90,11 +102,15 @@
         - name: Wait for the swarm
           swarm.cluster.swarm_migration:
             step: verify
+            nodes: "{{ swarm_agent_migration.running }}"
+            unlock_key: "{{ swarm_agent_unlock_key }}"
       always:
         - name: Restore the heartbeat period
           swarm.cluster.swarm_migration:
             step: release
-          when: inventory_hostname == swarm_agent_migration.coordinator
+          delegate_to: "{{ swarm_agent_migration.coordinator or inventory_hostname }}"
+          register: swarm_agent_released
+          when: swarm_agent_delegates
 
     - name: Remove the copies
       swarm.cluster.swarm_migration:
@@ -104,9 +120,9 @@
     - name: Fail if the migration has failed
       ansible.builtin.fail:
         msg: >-
-          The migration failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
+          The upgrade failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
           Correct the error above and run the playbook again.
-          {{ swarm_agent_heartbeat_note if swarm_agent_rolled_back and swarm_agent_migration.coordinator else '' }}
+          {{ swarm_agent_heartbeat_note if hostvars[swarm_agent_migration.hosts[0]].swarm_agent_released.held | default(false) else '' }}
       vars:
         swarm_agent_heartbeat_note: >-
           Until then the heartbeat period stays at 5 minutes, which delays the detection of failed hosts.

@@ -6,6 +6,9 @@
     swarm_agent_engine_is_final: "{{ not ansible_check_mode }}"
   when: not cluster_has_facts | default(false) or swarm_engine_outdates_facts | default(true)
 
+- name: Check the pin of the feature level
+  ansible.builtin.import_tasks: pin.yml
+
 - name: Check that the Docker Engine responds
   ansible.builtin.fail:
     msg: >-

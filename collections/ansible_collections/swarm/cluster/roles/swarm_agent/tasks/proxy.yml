@@ -24,8 +24,8 @@
     path: /run/swarm-agent-proxy/haproxy.cfg
     timeout: 60
     msg: >-
-      the agent on {{ inventory_hostname }} has not configured the reverse proxy. It needs a leader, and the swarm
-      needs feature level 8: see swarmctl status and swarmctl doctor
+      the agent on {{ inventory_hostname }} has not configured the reverse proxy. It needs a leader:
+      see swarmctl status and swarmctl doctor
   when: swarm_agent_is_proxy and not ansible_check_mode
 
 - name: Start the reverse proxy

@@ -1,0 +1,15 @@
+---
+# After plan_migration.yml. Agents of a release before 0.12 cannot run beside this one, so they restart together.
+- name: Migrate the swarm
+  any_errors_fatal: true
+  block:
+    - name: Back up the swarm
+      ansible.builtin.include_tasks: save_state.yml
+      when: cluster_migration.backs_up and inventory_hostname == cluster_migration.coordinator
+
+    - name: Replace all agents
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: migrate.yml
+      vars:
+        swarm_agent_migration: "{{ cluster_migration }}"

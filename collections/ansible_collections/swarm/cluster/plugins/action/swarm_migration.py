@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Run the steps ``plan`` and ``check`` on the controller, and all others on the host."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from ansible.errors import AnsibleActionFail
+from ansible.module_utils.parsing.convert_bool import boolean
+from ansible.plugins.action.normal import ActionModule as NormalAction
+from ansible_collections.swarm.cluster.plugins.action.swarm_encryption_plan import find_swarm
+from ansible_collections.swarm.cluster.plugins.plugin_utils import migration_plan, node_states, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import Json, SiteRun
+
+
+def survey_swarm(run: SiteRun, nodes: list[Json]) -> migration_plan.SwarmSurvey:
+    facts = {host: run_facts.get_facts(run.get_own(host)) for host in run.active_hosts}
+    members = {host: one for host, one in facts.items() if one["stored"]["node_id"]}
+    return migration_plan.SwarmSurvey(members, find_swarm(run)[1].get("level"), nodes)
+
+
+def check(run: SiteRun) -> Json:
+    nodes = list(json.loads(run.get("swarm_manager_nodes")).values())
+    if obstacle := migration_plan.describe_obstacle(survey_swarm(run, nodes)):
+        raise AnsibleActionFail(obstacle)
+    return {}
+
+
+def plan(run: SiteRun) -> Json:
+    inspected = run.get("cluster_inspected")
+    survey = survey_swarm(run, inspected.get("nodes", []))
+    managers = node_states.select_hosts(run.templar, run.variables, run.list_group("managers"))
+    absent = [host for host in managers if host not in run.active_hosts]
+    problem = "\n".join(migration_plan.list_absences(survey, absent))
+    if not problem and not boolean(run.get("cluster_restart_leased", False)):
+        leased, has_format_1 = inspected.get("leased", {}), inspected.get("has_format_1", False)
+        problem = migration_plan.describe_leases(survey, leased, has_format_1=has_format_1)
+    if problem:
+        raise AnsibleActionFail(f"Nothing was changed. {problem}")
+    return {**migration_plan.plan(survey), "coordinator": find_swarm(run)[0]}
+
+
+class ActionModule(NormalAction):
+    def run(self, tmp: str | None = None, task_vars: Any = None) -> dict[str, Any]:
+        decide = {"plan": plan, "check": check}.get(self._task.args.get("step"))
+        if decide is None:
+            return dict(super().run(tmp, task_vars))
+        return {"changed": False, **decide(SiteRun(self._templar, task_vars))}

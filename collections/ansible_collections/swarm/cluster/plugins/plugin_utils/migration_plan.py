@@ -1,0 +1,149 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Decide which agents restart together, because their release cannot run beside this one. Pure.
+
+1. All members do if the swarm is below the previous release's feature level. Without a leader, the facts of
+   the managers decide that.
+2. Otherwise, only the hosts with such a release do, and those that an interrupted run has left stopped.
+3. Each such node that is up must be part of the run. So must every manager if all members restart.
+4. A task with a lease would be killed, so the user has to accept that.
+5. A failure is rolled back only if no manager's log can be ahead of the copies of the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _upgrade
+
+Json = dict[str, Any]
+
+
+class SwarmSurvey(NamedTuple):
+    """``members``: the facts of the run's hosts that are in a swarm. ``level``: None without a leader."""
+
+    members: Mapping[str, Mapping[str, Any]]
+    level: int | None
+    nodes: Sequence[Json]
+
+    @property
+    def is_old(self) -> bool:
+        if self.level is not None:
+            return bool(self.level < _release_check.OLDEST_LEVEL)
+        return any(_is_manager(one) and any(one["migration"].values()) for one in self.members.values())
+
+    def list_hosts(self) -> list[str]:
+        is_old = self.is_old
+        return [host for host, one in self.members.items() if is_old or _needs_restart(one)]
+
+    def list_needed_nodes(self) -> list[Json]:
+        if self.is_old:
+            return [node for node in self.nodes if _is_up(node) or node["Spec"]["Role"] == "manager"]
+        return [node for node in self.nodes if _is_up(node) and _is_too_old(node)]
+
+
+def _is_manager(facts: Mapping[str, Any]) -> bool:
+    return bool(facts["stored"]["role"] == "manager")
+
+
+def _needs_restart(facts: Mapping[str, Any]) -> bool:
+    migration = facts["migration"]
+    return bool(migration["is_due"] or (migration["is_unfinished"] and facts["swarm"]["state"] != "active"))
+
+
+def _is_up(node: Json) -> bool:
+    return bool(node["Status"]["State"] != "down")
+
+
+def _is_too_old(node: Json) -> bool:
+    """The first builds report no version, and a node that has never connected has no description."""
+    description = node.get("Description") or {}
+    version = description.get("AgentVersion")
+    return bool(
+        _upgrade.is_too_old(version) if version else description.get("Engine", {}).get("EngineVersion")
+    )
+
+
+def _get_name(node: Json) -> str:
+    return str((node.get("Description") or {}).get("Hostname") or node["ID"])
+
+
+def describe_obstacle(survey: SwarmSurvey) -> str:
+    """Return why agents must not be replaced one at a time; "" if they may."""
+    names = [host for host, one in survey.members.items() if any(one["migration"].values())]
+    names = names or [_get_name(node) for node in survey.list_needed_nodes()]
+    if not names and not survey.is_old:
+        return ""
+    return (
+        f"the upgrade from a release before 0.12 is due or unfinished on {', '.join(names) or 'the managers'}"
+        ", so agents cannot be replaced one at a time: run the playbook swarm.cluster.upgrade"
+    )
+
+
+def plan(survey: SwarmSurvey) -> Json:
+    """Return the ``hosts`` that restart together, their ``nodes``, and which of these are ``running``."""
+    hosts = survey.list_hosts()
+    facts = [survey.members[host] for host in hosts]
+    nodes = [one["stored"]["node_id"] for one in facts]
+    running = [node["ID"] for node in survey.nodes if node["ID"] in nodes and _is_up(node)]
+    managers = list(filter(_is_manager, facts))
+    has_started = any(one["migration"]["has_started"] for one in managers)
+    unfinished = [host for host, one in survey.members.items() if one["migration"]["is_unfinished"]]
+    return {
+        "hosts": hosts,
+        "nodes": nodes,
+        "running": running,
+        "finished": [host for host in unfinished if host not in hosts],
+        "backs_up": survey.is_old,
+        # A node that the swarm has refused gains nothing from its previous version.
+        "is_reversible": not has_started if survey.is_old else not managers and len(running) == len(nodes),
+    }
+
+
+def list_absences(survey: SwarmSurvey, absent_managers: Sequence[str]) -> Iterator[str]:
+    """Yield what is wrong with the run's hosts. ``absent_managers``: those of the inventory that it lacks."""
+    ids = {one["stored"]["node_id"]: host for host, one in survey.members.items()}
+    missing = [_get_name(node) for node in survey.list_needed_nodes() if node["ID"] not in ids]
+    if survey.level is None and survey.is_old:
+        missing = list(absent_managers)
+    if missing:
+        yield (
+            "The upgrade from a release before 0.12 needs these nodes, which are missing from this run: "
+            f"{', '.join(missing)}. Start them, list them in the inventory, and run the playbook without "
+            "--limit. A lost worker may be missing once it is down, so demote a lost manager: "
+            "docker node demote NAME"
+        )
+    known, hosts = {node["ID"] for node in survey.nodes}, survey.list_hosts()
+    if strangers := [host for id_, host in ids.items() if known and id_ not in known and host in hosts]:
+        yield (
+            f"The swarm has no node for {', '.join(strangers)}, so such a host could not rejoin it. "
+            "Leave it out with --limit, or remove it from the inventory"
+        )
+
+
+def describe_leases(survey: SwarmSurvey, leased: Mapping[str, Sequence[str]], *, has_format_1: bool) -> str:
+    """Return the refusal for the tasks that the restart would kill; "" if there are none."""
+    names = sorted({name for node in plan(survey)["running"] for name in leased.get(node, ())})
+    if not names:
+        return ""
+    cause = (
+        "The upgrade from a release before 0.12 stops the agents together. That would kill the tasks of "
+        f"{', '.join(names)}, because their lease ends after 12 seconds without a leader."
+    )
+    lines = [cause]
+    if not has_format_1:  # for which the previous release stops all agents too
+        # Only site.yml removes the pin from hosts that have that release already.
+        playbook = "upgrade" if any(map(_is_too_old, survey.nodes)) else "site"
+        folder = "../swarm-agent-" + _upgrade.PREVIOUS_NAME
+        options = "-i hosts.ini" + (" -e cluster_engine=false" if playbook == "upgrade" else "")
+        command = f"ansible-playbook swarm.cluster.{playbook} {options}"
+        lines += [
+            f"To avoid that, first upgrade to {_upgrade.PREVIOUS_NAME}, which takes one host at a time.",
+            "With your inventory, and the URL of this project's repository in REPO, run:",
+            f'  git clone "$REPO" {folder}',
+            f"  git -C {folder} checkout {_upgrade.PREVIOUS_COMMIT}",
+            f"  ANSIBLE_COLLECTIONS_PATH={folder}/collections {command}",
+            "Then run this playbook again.",
+        ]
+    lines.append("To accept that these tasks are killed and start again, add -e cluster_restart_leased=true")
+    return "\n".join(lines)

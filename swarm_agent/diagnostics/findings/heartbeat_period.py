@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.store import View
 
-# The playbooks of 0.11, and later ones below feature level 14, set both while agents restart.
+# The upgrade playbook sets both while all agents are stopped.
 SAVED_LABEL = "swarm-agent-saved-heartbeat"
 LENGTHENED = 300 * defaults.SECOND
 

@@ -52,7 +52,6 @@ _INTERNAL_DOMAINS: Final = (
     *(".internal", ".home.arpa", ".localhost", ".local", ".test", ".example", ".invalid"),  # reserved
     *(".lan", ".home", ".corp"),  # not delegated, and in common use
 )
-_LEVEL_8_LABELS = {PREFIX + key for key in ("hosts", "port", "path", "hold", "certificate")}
 
 TaskListener = tuple[int, str]
 """A port of a task, and the protocol that it serves there."""
@@ -183,12 +182,6 @@ def list_listeners(routes: Sequence[HttpRoute]) -> tuple[TaskListener, ...]:
     """Return what the tasks must serve, beginning with the main route's port."""
     listeners = [route.listener for route in routes]
     return tuple(dict.fromkeys(listeners[:1] + sorted(listeners)))
-
-
-def needs_new_proxy(labels: Mapping[str, str]) -> bool:
-    """Whether a proxy host below feature level 10 would serve the routes wrongly."""
-    own = {label for label in labels if label.startswith(PREFIX)}
-    return "*" in labels.get(HOSTS_LABEL, "") or bool(own - _LEVEL_8_LABELS - {f"{PREFIX}log"})
 
 
 def is_internal(host: str) -> bool:

@@ -3,7 +3,6 @@
 import pytest
 
 from swarm_agent.core.dispatcher.assignments import assignment
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.registries import header
 from swarm_agent.core.objects.stored.records import Task, TaskStatus
@@ -70,16 +69,6 @@ def test_rollback_uses_the_login_of_its_registry(tmp_path, by):
             await swarm.post("admin", targets[by], {})
         assert swarm.get().revision_id == first
         assert (list_sent(swarm), list_sent(swarm, second)) == ([LOGIN_A], [LOGIN_B])
-
-    run(tmp_path, story)
-
-
-def test_login_is_dropped_while_older_managers_cannot_store_it(tmp_path):
-    async def story(swarm):
-        swarm.home.backend.put(replace(swarm.store.cluster, feature_level=features.LEVEL_9))
-        await deploy(swarm, A, LOGIN_A)
-        await deploy(swarm, B)
-        assert (list_sent(swarm), swarm.get().former_logins) == ([], {})
 
     run(tmp_path, story)
 

@@ -5,6 +5,7 @@ import msgspec
 import pytest
 
 from swarm_agent.core.dispatcher.published_ports import host_ports, published
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.port_addresses import DEFAULT_LABEL, LABEL
@@ -119,13 +120,13 @@ def test_invalid_label_is_rejected(value):
         options({LABEL: value})
 
 
-@pytest.mark.parametrize("older", ["manager", "worker"])
-def test_older_node_prevents_the_deployment(shop, older):
+def test_node_that_is_too_old_prevents_the_deployment(shop):
     async def story(s):
-        store = s.home.backend.store
-        row = store.cluster if older == "manager" else store.nodes.get(NODE_ID)
-        s.home.backend.put(replace(row, feature_level=10))
-        assert "needs feature level 11" in await refuse(s, build_file(MIXED))
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=features.PREVIOUS))
+        node = s.home.backend.store.nodes.get(NODE_ID)
+        about = replace(node.description, agent_version="0.10.0")
+        s.home.backend.put(replace(node, description=about, feature_level=10))
+        assert "runs swarm-agent 0.10.0" in await refuse(s, build_file(MIXED))
         await deploy(s, "'127.0.0.1:81:80', '127.0.0.1:82:80'")
         assert get_service(s).spec.labels[DEFAULT_LABEL] == "127.0.0.1"
 

@@ -50,7 +50,7 @@ def send(action, services, **more):
 @pytest.fixture(autouse=True)
 def old_service(swarm):
     store = swarm.cluster.store
-    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.latest())))
+    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.CURRENT)))
     send("deploy", {"old": OLD})
 
 

@@ -14,7 +14,7 @@ swarm, lists = test_outcomes.swarm, test_workloads.lists
 @pytest.fixture(autouse=True)
 def latest_level(swarm):
     store = swarm.cluster.store
-    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.latest())))
+    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.CURRENT)))
 
 
 def declare(name, image="web:1", **options):

@@ -26,7 +26,7 @@ def equip(shop):
     for node in list(backend.store.nodes.all()):
         description = replace(node.description, volume_tools=("btrfs", "restic", "rsync"))
         spec = replace(node.spec, role="manager")
-        backend.put(replace(node, description=description, spec=spec, feature_level=features.latest()))
+        backend.put(replace(node, description=description, spec=spec, feature_level=features.CURRENT))
 
 
 def test_plan_always_states_the_price_and_a_deployment_only_once(run):

@@ -20,7 +20,7 @@ PLAN = "/swarm-agent/services/plan"
 @pytest.fixture(autouse=True)
 def level(swarm):
     store, engine = swarm.cluster.store, swarm.cluster["m1"].engine
-    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.latest())))
+    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.CURRENT)))
     engine.registry["slow:1"] = Program(stop_s=8.0)
     engine.registry["db:1"] = Program(config={"Volumes": {"/uploads": {}}})
 

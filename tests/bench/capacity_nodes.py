@@ -90,7 +90,7 @@ class Agent:
             held_ports=(HeldPort(protocol="tcp", number=22, holder="sshd"),),
             mtu=1500,
         )
-        hello = Hello(with_wireguard(description), address, feature_level=features.latest())
+        hello = Hello(with_wireguard(description), address, feature_level=features.CURRENT)
         self.managers, self.tasks, self.desired = managers, {}, {}
         self.sessions, self.synced_with = 0, ""
         self.session = SessionAgent(
@@ -168,7 +168,7 @@ async def run_agents(addr, token, count):
     async def join():
         for number in numbers:
             key, csr = ca.make_request(ca.SYSTEM)
-            request = IssueRequest(csr=csr, token=token, feature_level=features.latest())
+            request = IssueRequest(csr=csr, token=token, feature_level=features.CURRENT)
             issued = await ask_for_certificate(https, addr, root, request)
             first = tuple(manager for manager in issued.managers if manager.addr == addr)
             agent = Agent(number, NodeIdentity(key, issued.cert, issued.root), first)

@@ -121,7 +121,7 @@ def test_messages_survive_the_upgrade_a_crash_a_backup_and_restores(tmp_path_fac
         container = broker.wait()
 
         switch(host)
-        until(lambda: read_level(lab) == features.latest(), "the feature level to rise", 60)
+        until(lambda: read_level(lab) == features.CURRENT, "the feature level to rise", 60)
         broker.deploy()
         assert (broker.find_container(), broker.count()) == (container, 3)
         assert [one["Name"] for one in broker.inspect()["HostNames"]] == [container[:12]]

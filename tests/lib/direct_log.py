@@ -26,7 +26,7 @@ class DirectLog:
         self.store = Store(reader=STORED_FORMS.state)
         self.error = None
         self.confirmations = 0
-        self.put(make_cluster(feature_level=level or features.latest()), *rows)
+        self.put(make_cluster(feature_level=level or features.CURRENT), *rows)
 
     def apply(self, *groups):
         return self.store.apply(self.store.index + 1, 1, encode_entry(StoreEntry(1, groups)))

@@ -1,5 +1,5 @@
-"""The default feature level of models. A test of an older level states it."""
+"""The default feature level of models. A test of an incomplete upgrade states the previous one."""
 
 from swarm_agent.core.objects import features
 
-NEWEST = features.latest()
+NEWEST = features.CURRENT

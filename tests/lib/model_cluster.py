@@ -93,7 +93,7 @@ class ModelCluster(ClusterModel):
                 )
             ),
             status=NodeStatus(state=NodeState.READY, addr="192.0.2.1"),
-            feature_level=features.latest(),
+            feature_level=features.CURRENT,
         )
         self.write(node)
         return node

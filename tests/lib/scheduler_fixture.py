@@ -68,7 +68,7 @@ class SchedulerFixture:
                 spec=ClusterSpec(name="default"),
                 root_ca=RootCA(cert=b"", key=b"", digest=""),
                 join_tokens=JoinTokens(worker="", manager=""),
-                feature_level=features.latest(),
+                feature_level=features.CURRENT,
                 encrypted=True,
             )
         )

@@ -55,7 +55,7 @@ class SimSite(SimVolumes):
 
     async def start(self, managers=3, workers=0):
         await self.cluster.start(managers, workers)
-        await self.until("the latest level", lambda: self.cluster.store.feature_level == features.latest())
+        await self.until("the latest level", lambda: self.cluster.store.feature_level == features.CURRENT)
 
     async def add_hosts(self, *names, role="Manager"):
         for name in names:

@@ -152,5 +152,5 @@ def start_swarm(folder, *, ours, numbers=(1, 2)):
             worker.require("POST", "/swarm/join", {**join, "AdvertiseAddr": worker.address})
         wait_for_nodes(hosts)
         if ours:
-            until(lambda: manager.get("/info")["Swarm"]["FeatureLevel"] == features.latest(), "the level", 60)
+            until(lambda: manager.get("/info")["Swarm"]["FeatureLevel"] == features.CURRENT, "the level", 60)
         yield hosts

@@ -88,7 +88,7 @@ def upgrade(folder, level=None):
         sim.run(resume_swarm(sim.cluster, swarm.fixture))
         with swarm.connect():
             swarm.sleep(25)
-            assert sim.cluster.store.feature_level == (level or features.latest())
+            assert sim.cluster.store.feature_level == (level or features.CURRENT)
             yield swarm
 
 
@@ -99,7 +99,7 @@ def swarm(tmp_path):
 
 
 def test_preview_lists_the_services_that_will_begin_to_wait(tmp_path):
-    with upgrade(tmp_path, features.LEVEL_14) as swarm:
+    with upgrade(tmp_path, features.PREVIOUS) as swarm:
         assert swarm.apply("swarm_upgrade_info")["needs_program"]
         result = swarm.preview(check=True)
         assert (result["waiting"], result["warnings"], result["changed"]) == (NEWLY_WAITING, [], False)

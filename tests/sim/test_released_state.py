@@ -39,7 +39,7 @@ def test_swarm_resumes_with_all_objects_and_containers(release):
         for kind, table in c.store.tables.items():
             if kind is not Attachment:  # the recorded one has no container, so its node releases it
                 assert table.rows.keys() >= set(fixture["rows"].get(kind.__name__, ())), kind
-        assert c.store.feature_level == features.latest()
+        assert c.store.feature_level == features.CURRENT
         assert sorted(c.store.logins.rows) == (["registry.test"] if release in WITH_EVERY_KIND else [])
         assert len({sum(manager.store.snapshot().digests()) for _, manager in c.managers()}) == 1
         nodes = [node for node in await c.api("GET", "/nodes") if node["Status"]["State"] != "down"]

@@ -5,7 +5,7 @@ reported ``CURRENT``, and it never decreases. Until then nothing is written that
 read: code that the newest release adds asks ``is_upgraded`` first. ``feature_level`` in agent.toml pins a
 manager at ``PREVIOUS``, so that a downgrade stays possible.
 
-Only ``core.migrations`` knows lower levels. ``CONTRIBUTING.md`` describes how a release adds a level.
+Only the migrations know lower levels. ``CONTRIBUTING.md`` describes how a release adds a level.
 """
 
 from __future__ import annotations
@@ -15,18 +15,6 @@ import re
 from swarm_agent.core.objects.errors import ReleaseTooOld
 from swarm_agent.core.objects.stored.records import Node
 
-FIRST = 1
-LEVEL_4 = 4
-LEVEL_5 = 5
-LEVEL_6 = 6
-LEVEL_7 = 7
-LEVEL_8 = 8
-LEVEL_9 = 9
-LEVEL_10 = 10
-LEVEL_11 = 11
-LEVEL_12 = 12
-LEVEL_13 = 13
-LEVEL_14 = 14
 PREVIOUS = 14
 CURRENT = 15
 _PREVIOUS_RELEASE = (0, 12)  # the first that has the level PREVIOUS
@@ -82,11 +70,6 @@ def check_pin(pin: int | None) -> None:
             f"least, which ends the way back to releases before {_OLDEST}. Remove the setting "
             f"(swarm_agent_feature_level) or set it to {PREVIOUS}, and {UPGRADE}"
         )
-
-
-def latest() -> int:
-    """The highest level this release knows."""
-    return CURRENT
 
 
 def too_low(own: int, cluster: int, who: str = "this manager") -> str:

@@ -16,7 +16,6 @@ from swarm_agent.core.objects.errors import ReleaseTooOld
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ConfigSpec, ServiceSpec
 from swarm_agent.core.objects.stored.records import Cluster, Config, JoinTokens, RootCA, Service, Task
 from swarm_agent.core.store import DamagedSnapshot, Delete, Group, Put, Store, StoreEntry, encode_entry
-from tests.lib import next_level
 
 
 def do(store: Store, *writes: Put | Delete) -> None:
@@ -78,7 +77,7 @@ def step(store: Store, what: str, number: int, slot: int) -> None:
 @given(STEPS, STEPS, st.integers(1, 200))
 def test_a_snapshot_stays_what_the_store_was_at_the_call(before: Any, after: Any, size: int) -> None:
     store = Store()
-    do(store, Put(a_cluster(features.FIRST), 0))
+    do(store, Put(a_cluster(features.CURRENT), 0))
     for each in before:
         step(store, *each)
     then, now = rows(store), store.now
@@ -107,7 +106,7 @@ def test_pieces_come_from_another_thread_while_the_store_goes_on() -> None:
 
 def test_a_large_state_comes_in_pieces_of_a_bounded_size() -> None:
     store = Store()
-    do(store, Put(a_cluster(features.FIRST), 0))
+    do(store, Put(a_cluster(features.CURRENT), 0))
     for number in range(12):
         spec = ConfigSpec(name=f"c{number}", data="A" * 300_000)
         do(store, Put(Config(id=f"c{number}", spec=spec), 0))
@@ -146,26 +145,24 @@ def test_an_empty_store_has_a_snapshot_too() -> None:
 
 
 # --- levels ----------------------------------------------------------------------------------------------------------
-def test_a_snapshot_above_our_level_is_refused_and_changes_nothing(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setitem(features.LEVELS, next_level.NUMBER, next_level.NEXT)
-    pieces = list(a_store(3, level=next_level.NUMBER).snapshot())
-    store = Store(level=1)
+def test_a_snapshot_above_our_level_is_refused_and_changes_nothing() -> None:
+    pieces = list(a_store(3, level=features.CURRENT).snapshot())
+    store = Store(level=features.PREVIOUS)
     do(store, Put(task(1), 0))
     before = rows(store)
     with pytest.raises(
-        ReleaseTooOld, match=f"level 1, but the swarm is at level {next_level.NUMBER}.*agent\\.toml"
+        ReleaseTooOld,
+        match=f"level {features.PREVIOUS}, but the swarm is at level {features.CURRENT}.*agent\\.toml",
     ):
         store.restore(9, pieces)
-    assert f"level {next_level.NUMBER}" in store.refused
+    assert f"level {features.CURRENT}" in store.refused
     assert rows(store) == before
     assert store.index == 1
 
 
 def test_a_later_releases_snapshot_is_refused_before_its_rows_are_read() -> None:
     data = b"".join(a_store(3).snapshot())
-    level = features.latest() + 1
+    level = features.CURRENT + 1
     head = msgspec.msgpack.encode({"index": 3, "now": 3, "rows": 1, "level": level, "more": True})
     later = data[:2] + len(head).to_bytes(4, "big") + head + b"what only it can read"
     with pytest.raises(ReleaseTooOld, match=f"install a release that knows level {level}"):
@@ -173,12 +170,12 @@ def test_a_later_releases_snapshot_is_refused_before_its_rows_are_read() -> None
 
 
 def test_an_entry_that_goes_above_our_level_is_refused_before_anything_is_done() -> None:
-    store = Store(level=1)
-    do(store, Put(a_cluster(1), 0))
-    raised = msgspec.structs.replace(a_cluster(features.LEVEL_4))
+    store = Store(level=features.PREVIOUS)
+    do(store, Put(a_cluster(features.PREVIOUS), 0))
+    raised = a_cluster(features.CURRENT)
     entry = StoreEntry(9, (Group("x", (Put(task(1), 0),)), Group("feature level", (Put(raised, 1),))))
     with pytest.raises(ReleaseTooOld):
         store.apply(2, 1, encode_entry(entry))
     assert len(store.tasks) == 0
     assert store.index == 1
-    assert store.feature_level == 1
+    assert store.feature_level == features.PREVIOUS

@@ -30,7 +30,6 @@ from swarm_agent.data.departures.plan import plan_departures
 from swarm_agent.data.map import claims
 from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.wiring.control import CONTROL
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import GiB, ModelCluster
 
 
@@ -78,8 +77,8 @@ def keep(node, name="a", reason="moved", **fields):
 class DataWorld(ModelCluster):
     """The nodes n1 to n4 have all tools, and n4 is the manager."""
 
-    def __init__(self, level=NEWEST):
-        super().__init__(start=NOW, level=level)
+    def __init__(self):
+        super().__init__(start=NOW)
         for number in range(1, 5):
             self.write(replace(self.add_node(f"n{number}"), number=number))
             self.describe(f"n{number}", volume_tools=("btrfs", "restic", "rsync"))

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.control.revisions import revision_of
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import InvalidSpec, UserError
 from swarm_agent.core.objects.spec.normalise import normalise
@@ -19,7 +18,6 @@ from swarm_agent.data.operations import admission, operations, selection
 from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
-from tests.lib.levels import NEWEST
 from tests.unit.data.test_volume_claims import PREFER, REQUIRE, Swarm, mount, with_options
 
 STRICT = {"swarm-agent.singleton": "strict"}
@@ -34,8 +32,8 @@ AUTOMATIC = label("standbys=1 failover=auto failover.max-loss=5m") | STRICT
 
 
 class ManagedSwarm(Swarm):
-    def __init__(self, level=NEWEST):
-        super().__init__(level=level)
+    def __init__(self):
+        super().__init__()
         for name in ("n1", "n2", "n3"):
             self.report(name, volume_tools=("btrfs", "rsync"))
 
@@ -94,15 +92,10 @@ def swarm():
     ],
 )
 def test_invalid_service_is_rejected(swarm, labels, more, error):
-    assert_rejected(swarm, labels, more, error)
-
-
-def assert_rejected(swarm, labels, more, error):
     swarm.start(MOVES)
     more = dict(more)
     template = {"ContainerSpec": {"Image": "db", "Mounts": more.pop("Mounts", [mount()])}}
     spec = normalise({"Name": "new", "Labels": labels, "TaskTemplate": template, **more}, ServiceSpec)
-    assert features.above(4, spec)[0] == (5 if labels else 0)
     with pytest.raises(InvalidSpec, match=error):
         admission.check_service(swarm.store, Service(id="new", spec=spec))
 

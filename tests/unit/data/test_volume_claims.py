@@ -18,7 +18,6 @@ from swarm_agent.data.leader.recovery import mark_restored_claims
 from swarm_agent.data.operations.controllers import MAX_REMOVED_SERVICES
 from swarm_agent.data.operations.selection import accept_copies, select_claims, use_copy
 from swarm_agent.diagnostics.findings import what_if
-from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import GiB, ModelCluster
 
 NFS = {"type": "nfs", "o": "addr=192.0.2.9,password=hush", "device": ":/export"}
@@ -35,8 +34,8 @@ def with_options(options):
 
 
 class Swarm(ModelCluster):
-    def __init__(self, level=NEWEST):
-        super().__init__(level=level)
+    def __init__(self):
+        super().__init__()
         self.keeps_volumes = True
         for name in ("n1", "n2", "n3"):
             self.add_node(name)

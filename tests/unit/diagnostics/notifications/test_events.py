@@ -8,7 +8,6 @@ from swarm_agent.core.objects.stored.notification_records import NOTIFICATIONS_I
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.diagnostics.notifications import events
 from swarm_agent.status.findings import finding
-from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, ManagedSwarm
 from tests.unit.diagnostics.notifications.test_rules import DOWN, Timeline
 
@@ -16,7 +15,7 @@ KILLED = finding("LEASE_EXPIRED", "w1", "container db.1.a", "db.1.a was killed")
 
 
 def start():
-    swarm = ManagedSwarm(level=NEWEST)
+    swarm = ManagedSwarm()
     swarm.write(Notifications(id=NOTIFICATIONS_ID, receivers={"ops": "sim://"}))
     swarm.start(MOVES)
     return swarm

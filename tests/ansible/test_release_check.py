@@ -59,7 +59,7 @@ def run(tmp_path, capsys):
 
 
 def test_clients_accept_the_previous_level():
-    assert _release_check.OLDEST_LEVEL == features.PREVIOUS
+    assert _release_check.PREVIOUS == features.PREVIOUS
     assert _release_check.is_accepted(dict(HEADERS)[_release_check.HEADER])
 
 

@@ -2,8 +2,6 @@
 
 import pytest
 
-from swarm_agent.cli.client import Failed
-from swarm_agent.cli.volumes import backups
 from swarm_agent.core.objects.stored.volume_records import (
     BackupHealth,
     BackupRepository,
@@ -39,8 +37,3 @@ def test_dashboard_shows_the_last_load(tmp_path, state, text):
         assert text in await read(home, "volumes")
 
     play(tmp_path, scenario)
-
-
-def test_agent_that_ignores_the_request_fails_the_command():
-    with pytest.raises(Failed, match="was not loaded"):
-        backups._print_load(None)

@@ -13,22 +13,22 @@ from __future__ import annotations
 
 import re
 
-OLDEST_LEVEL = 14
+PREVIOUS = 14  # as in the daemon's features.py
 OLDEST_RELEASE = (0, 12)
 HEADER = "Swarm-Min-Level"  # the lowest feature level at which the agent serves a swarm
 RELEASE_PATH = "/swarm-agent/openapi.json"  # the only response with the release that every node gives
 
 
 def is_accepted(header: str | None) -> bool:
-    return (header or "").isdecimal() and int(header or 0) >= OLDEST_LEVEL
+    return (header or "").isdecimal() and int(header or 0) >= PREVIOUS
 
 
 def judge_level(level: int) -> str:
     """Return the refusal of a swarm at this feature level, or ""."""
-    if level >= OLDEST_LEVEL:
+    if level >= PREVIOUS:
         return ""
     return (
-        f"the swarm is at feature level {level}, and this client needs level {OLDEST_LEVEL}: "
+        f"the swarm is at feature level {level}, and this client needs level {PREVIOUS}: "
         "run the playbook swarm.cluster.upgrade, without swarm_agent_feature_level"
     )
 

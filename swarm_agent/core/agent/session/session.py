@@ -91,7 +91,7 @@ ANNOUNCE_TIMEOUT_S = 5.0  # for a session whose hello announces a planned restar
 SAME_LEADER_S = 3.5  # in a large swarm, a shorter outage does not cost a reconnect window
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
 REFUSED_BACK_OFF_S = (1.0, 5.0)  # the same while another host has this node's identity
-OLD_LEADER_S = 60.0  # each hello makes this node ready, so an old leader must not get them often
+OLD_LEADER_S = 60.0  # each hello makes this node ready, so a refused leader must not get many
 SAID = 10_000  # characters of errors already logged that are remembered
 
 

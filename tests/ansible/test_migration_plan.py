@@ -116,9 +116,7 @@ def test_leases_on_other_or_refused_nodes_do_not_matter():
 
 def test_collection_and_agent_agree_on_the_previous_release():
     assert _upgrade.PREVIOUS_COMMIT == released.LATEST
-    assert (
-        features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == _release_check.OLDEST_LEVEL
-    )
+    assert features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == _release_check.PREVIOUS
     assert f"int < {features.PREVIOUS}\n" in (COLLECTION / "roles/swarm_agent/tasks/pin.yml").read_text()
 
 

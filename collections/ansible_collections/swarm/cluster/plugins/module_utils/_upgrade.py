@@ -77,8 +77,7 @@ def inspect_migration(directory: Path, running: str, level: int | None) -> dict[
     is_held_back = membership.get("role") == "manager" and _has_low_pin(_read(CONFIGURATION))
     is_old = is_held_back or is_too_old(running) or is_too_old(find_installed(directory))
     return {
-        "is_due": bool(membership)
-        and (is_old or (level is not None and level < _release_check.OLDEST_LEVEL)),
+        "is_due": bool(membership) and (is_old or (level is not None and level < _release_check.PREVIOUS)),
         "is_unfinished": bool(membership) and (STATE / MIGRATION).exists(),
         "has_started": bool(membership) and has_started(running),
     }
@@ -93,7 +92,7 @@ def _read(path: Path) -> str:
 
 def _has_low_pin(configuration: str) -> bool:
     pin = _PIN.search(configuration)
-    return pin is not None and 0 < int(pin[1]) < _release_check.OLDEST_LEVEL
+    return pin is not None and 0 < int(pin[1]) < _release_check.PREVIOUS
 
 
 def is_heartbeat_held(agent: Any) -> bool:

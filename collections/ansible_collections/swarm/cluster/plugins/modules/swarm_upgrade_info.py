@@ -78,7 +78,7 @@ ADVICE = (
 
 def is_upgraded(client: _client.Client) -> bool:
     level = _client.require_manager(client, any_release=True)["Swarm"]["FeatureLevel"]
-    return bool(level > _release_check.OLDEST_LEVEL)
+    return bool(level > _release_check.PREVIOUS)
 
 
 def list_containers(module: AnsibleModule, client: _client.Client) -> Iterator[dict[str, Any]]:

@@ -29,7 +29,7 @@ class SwarmSurvey(NamedTuple):
     @property
     def is_old(self) -> bool:
         if self.level is not None:
-            return bool(self.level < _release_check.OLDEST_LEVEL)
+            return bool(self.level < _release_check.PREVIOUS)
         return any(_is_manager(one) and any(one["migration"].values()) for one in self.members.values())
 
     def list_hosts(self) -> list[str]:

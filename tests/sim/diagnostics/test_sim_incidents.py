@@ -292,7 +292,7 @@ def test_script_still_restores_one_volume_and_is_warned(tmp_path):
     with open_site(tmp_path) as (project, owner):
         fail_over_and_return(project, owner)
         one = f"volume restore shop_data --copy shop_data --node {owner}"
-        assert f"restore the kept copies of shop_uploads on {owner} too" in project.succeed(one).err
+        assert "volume restore shop_data --group" in project.succeed(one).err
         owners = list_owners(project)
         assert owners["shop_data"] == owner != owners["shop_uploads"]
 

@@ -152,9 +152,12 @@ def test_obstacles_of_a_host(tmp_path, monkeypatch, name, text):
     assert _encryption.find_obstacle(port) == ""
 
 
-def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2, is_partial=False):
+def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2, is_partial=False, down=""):
     nodes = [
-        {"Status": {"State": "ready"}, "Description": {"Hostname": name, "AgentVersion": version}}
+        {
+            "Status": {"State": "down" if name == down else "ready"},
+            "Description": {"Hostname": name, "AgentVersion": version},
+        }
         for name, version in zip("ab", versions, strict=True)
     ]
     paths = [{"From": "a", "To": "b", "LatencyMs": latency}, {"From": "a", "To": "down", "LatencyMs": None}]
@@ -170,6 +173,7 @@ def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2, is
 def test_success_needs_working_tunnels_or_an_unfinished_upgrade():
     assert wait_for_tunnels("on") == "All traffic between the nodes is encrypted."
     assert "when all nodes are upgraded" in wait_for_tunnels("pending", ("old", "new"), is_partial=True)
+    assert "when all nodes" in wait_for_tunnels("pending", ("old", "new"), is_partial=True, down="a")
     with pytest.raises(ApiError, match="has not begun"):
         wait_for_tunnels("pending", ("old", "new"))
     with pytest.raises(ApiError, match=r"has not begun: no handshake.*swarm_encrypt_networks: false"):

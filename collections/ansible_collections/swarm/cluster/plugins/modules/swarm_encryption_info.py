@@ -82,11 +82,14 @@ def judge(client: _client.Client, encryption: Json, *, is_partial: bool) -> tupl
     """Return either the outcome, or what is still awaited."""
     if encryption["state"] == "off":
         return f"{UNENCRYPTED}, because the swarm has opted out.", ""
-    ready = [node["Description"] for node in client.get("/nodes") if node["Status"]["State"] == "ready"]
+    nodes = client.get("/nodes")
+    ready = [node["Description"] for node in nodes if node["Status"]["State"] == "ready"]
     if encryption["state"] == "on":
         awaited = describe_lost_paths(client.get("/swarm-agent/doctor"), {one["Hostname"] for one in ready})
         return "" if awaited else ENCRYPTED, awaited
-    if len({one.get("AgentVersion") for one in ready}) > 1:
+    # A node that is down may be among those that the run leaves out.
+    compared = [node["Description"] for node in nodes] if is_partial else ready
+    if len({one.get("AgentVersion") for one in compared}) > 1:
         if is_partial:
             return f"{UNENCRYPTED} yet. Encryption begins when all nodes are upgraded.", ""
         return "", f"encryption has not begun: {encryption['reason'] or 'not all nodes are upgraded'}"

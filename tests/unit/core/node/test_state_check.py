@@ -140,7 +140,7 @@ def test_damaged_log_fails(tmp_path):
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_configuration_is_read(release):
     config = parse_config(Path("agent.toml"), load_fixture(release)["agent.toml"])
-    assert (config.join_port, config.feature_level) == (2400, 1)
+    assert (config.join_port, config.feature_level) == (2400, 3 if release.startswith(FORMAT_1) else 1)
 
 
 def test_former_key_warns_and_must_agree(caplog):

@@ -16,14 +16,7 @@ from devtools.hosts.shell import run
 FORMAT_1 = "5006597"
 FORMAT_2 = "b37b323"
 LAST_0_1 = "8125750"
-LAST_0_2 = "41dcaea"
-LAST_0_3_0 = "c988b7b"
 LAST_0_3 = "97a7eb90"
-LAST_0_4 = "2a5b828b"
-LAST_0_5 = "3443a9e7"
-LAST_0_6 = "b5096a3e"
-LAST_0_7_0 = "d744720b"
-LAST_0_7_1 = "8581f4b4"
 LAST_0_7 = "af9013d9"
 LAST_0_8 = "b3c08148"
 LAST_0_9 = "8f9ca460"
@@ -33,8 +26,19 @@ LAST_0_12 = "77386e4f"
 LATEST = LAST_0_12
 WITHOUT_GATEWAY = (FORMAT_1, FORMAT_2)  # their containers resolve names only on releases.UNPATCHED_ENGINE
 WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)
-WITH_EVERY_KIND = (LAST_0_12,)  # of record, and with services of both sets of defaults
+RECORDED = {  # with the feature level that each has written; those of format 1 have other meanings
+    FORMAT_1: 0,
+    FORMAT_2: 1,
+    LAST_0_3: 5,
+    LAST_0_7: 9,
+    LAST_0_8: 10,
+    LAST_0_9: 11,
+    LAST_0_10: 12,
+    LAST_0_11: 13,
+    LAST_0_12: 14,
+}
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
+DISK_FIXTURES = FIXTURES.with_name("disks")
 STACK_FIXTURES = FIXTURES.with_name("stacks")
 BEHAVIOUR_FIXTURES = FIXTURES.with_name("behaviour")
 STORY_FIXTURES = FIXTURES.with_name("stories")
@@ -57,12 +61,17 @@ def check_out(commit: str) -> Path:
 
 def write_fixtures(commit: str, only: str = "") -> None:
     checkout = check_out(commit)
-    extent = ["every-kind"] if commit in WITH_EVERY_KIND else []
-    calls = [(FIXTURES / f"{commit}.msgpack.xz", extent or ["0"])]
+    calls = [(FIXTURES / f"{commit}.msgpack.xz", [str(RECORDED[commit])])]
+    calls += [(DISK_FIXTURES / f"{commit}.msgpack.xz", [])]
     if commit == FORMAT_1:  # held at level 1, it has other snapshots, and the same level number as format 2
-        calls += [(FIXTURES / f"{commit}-level-1.msgpack.xz", ["1"])]
+        calls += [(FIXTURES / f"{commit}-level-1.msgpack.xz", ["pinned"])]
+    if commit == LAST_0_12:  # it raised the level of an older swarm, and converted no row
+        earlier = FIXTURES / f"{LAST_0_3}.msgpack.xz"
+        calls += [(FIXTURES / f"{commit}-from-{LAST_0_3}.msgpack.xz", [str(earlier)])]
     if commit in WITH_PROJECTS:
-        calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", extent)]
+        calls += [
+            (STACK_FIXTURES / f"{commit}.msgpack.xz", ["both-defaults"] if RECORDED[commit] >= 14 else [])
+        ]
     if commit == LATEST:
         calls += [(folder / f"{commit}.json", []) for folder in (BEHAVIOUR_FIXTURES, STORY_FIXTURES)]
     chosen = [(file, more) for file, more in calls if only in ("", file.parent.name)]

@@ -1,76 +1,55 @@
-"""Loads the fixtures that released commits wrote (tests/fixtures/releases)."""
+"""Loads the fixtures that released commits wrote (tests/fixtures/releases and disks)."""
 
-import asyncio
-import copy
+import functools
 import lzma
+import tempfile
 from pathlib import Path
+from unittest import mock
 
 import msgspec
 
 from devtools.released import FIXTURES
-from swarm_agent.core.objects.stored.volume_records import VolumeBackup
-from tests.lib.fake_engine import Container, Program
-from tests.lib.sim_acme import SimAcme
-from tests.lib.sim_project import Storage
-from tests.lib.sim_receivers import SimReceivers
+from swarm_agent.core.config import AgentConfig
+from swarm_agent.core.manager.backup import unseal
+from swarm_agent.core.node import state_check
+from swarm_agent.core.store import Store
+from swarm_agent.daemon import build_extensions
+from swarm_agent.wiring.environment import FeatureEnvironment
+from swarm_agent.wiring.stored_forms import STORED_FORMS
+from tests.fixtures.releases.resume import resume_swarm, write_files
+
+__all__ = ["RELEASES", "check_state", "install", "load_fixture", "open_store", "resume_swarm", "write_files"]
 
 RELEASES = sorted(path.name.partition(".")[0] for path in FIXTURES.glob("*.xz"))
 
 
-class RecordedContainer(Container):
-    pid = 0  # as recorded: a different one would count as a restart
+@functools.cache
+def _decompress(path):
+    return lzma.decompress(path.read_bytes())
 
 
-def load_fixture(release):
-    return msgspec.msgpack.decode(lzma.decompress((FIXTURES / f"{release}.msgpack.xz").read_bytes()))
+def load_fixture(release, folder=FIXTURES):
+    return msgspec.msgpack.decode(_decompress(folder / f"{release}.msgpack.xz"))
 
 
-def write_files(directory, files):
-    for name, data in files.items():
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (directory / name).write_bytes(data)
+def install(directory, host):
+    """Write a recorded host's state directory, and return its configuration."""
+    write_files(directory, host["files"])
+    write_files(directory / "raft", host["raft"])
+    return AgentConfig(state_dir=str(directory))
 
 
-def restore_data(host, recorded):
-    """Give a host its volumes and directories, each with the mark that the recorder has written."""
-    host.engine.volumes = copy.deepcopy(recorded["volumes"])
-    for name, (mounts, volumes) in recorded["mounts"].items():
-        host.engine.containers[name].mounts, host.engine.containers[name].volumes = mounts, volumes
-    host.paths.update(recorded["paths"])
-    host.files.folders.update({Path(path): mark for path, mark in recorded["folders"].items()})
-    pool, snapshots, taken, read_only, last = recorded["pool"]
-    host.volumes.restore_disk((pool, snapshots, map(tuple, taken), read_only, last))
-    host.volumes.hangs.update(recorded["hangs"])
+def check_state(config, read_unlock_key=str):
+    return state_check.check_state(config, build_extensions(FeatureEnvironment()), read_unlock_key)
 
 
-async def resume_swarm(cluster, fixture, downtime_s=1):
-    """Start this release on the recorded hosts, except those that were down."""
-    await asyncio.sleep(fixture["time"] + downtime_s)
-    if "volume backups" in fixture:
-        backups = msgspec.convert(fixture["volume backups"], dict[str, list[tuple[VolumeBackup, list]]])
-        Storage(cluster).backups.update(backups)
-    statuses = (task["Status"].get("ContainerStatus", {}) for task in fixture["api"]["/tasks"])
-    pids = {status.get("ContainerID"): status.get("PID", 0) for status in statuses}
-    for name, recorded in fixture["hosts"].items():
-        host = cluster.add_host(name)
-        await host.stop()
-        write_files(host.directory, recorded["files"])
-        if recorded["raft"]:
-            (host.directory / "raft").mkdir()
-            host.open_disk(host.directory / "raft").close()
-        for file, data in recorded["raft"].items():
-            host.raft_disk().replace(file, data)
-        for image, paths in fixture.get("workloads", {}).get("images", {}).items():
-            host.engine.registry[image] = Program(config={"Volumes": {path: {} for path in paths}})
-        host.engine.images.update(host.engine.registry)
-        for id_, container_name, body, status in recorded["containers"]:
-            container = host.engine.containers[container_name] = RecordedContainer(id_, container_name, body)
-            container.status, container.pid = status, pids.get(id_, 0)
-        if "volumes" in recorded:
-            host.run_certificate_job = SimAcme(host.now).run
-            restore_data(host, recorded)
-    SimReceivers(cluster)
-    for name, host in cluster.hosts.items():
-        if not fixture["hosts"][name].get("is_down"):
-            host.start()
-    await cluster.any_leader()
+def open_store(release, source="backup"):
+    """Return a store with the release's unconverted rows. ``source``: "backup", or a manager's name."""
+    fixture, store = load_fixture(release), Store(reader=STORED_FORMS.state)
+    if source == "backup":
+        _, meta, pieces = unseal(fixture["backup"], fixture["backup_key"])
+        store.restore(meta.index, pieces)
+        return store
+    with tempfile.TemporaryDirectory() as folder, mock.patch.object(state_check, "Store", return_value=store):
+        check_state(install(Path(folder), fixture["hosts"][source]))
+    return store

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from devtools.released import FORMAT_1, WITH_EVERY_KIND
+from devtools.released import FORMAT_1
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.objects.stored.records import Attachment
@@ -20,6 +20,23 @@ def list_running(c):
     return {container.id for host in c.hosts.values() for container in host.engine.running()}
 
 
+def load_lasting(release):
+    """Return a fixture without what its swarm observes anew, or is about to change."""
+    fixture = load_fixture(release)
+    for node in fixture["api"]["/nodes"]:
+        if node["Status"]["State"] != "down":
+            node["Status"] |= {"Message": "", "Conditions": []}
+            (node.get("ManagerStatus") or {}).pop("Reachability", None)
+        elif release == FORMAT_1:  # it showed the swarm's root for every node
+            del node["Description"]["TLSInfo"]["TrustRoot"]
+    for service in fixture["api"]["/services"]:
+        if (service.get("UpdateStatus") or {}).get("State") == "updating":
+            del service["UpdateStatus"]
+    tasks = fixture["api"]["/tasks"]
+    tasks[:] = [task for task in tasks if task["Status"]["State"] != "pending"]
+    return fixture
+
+
 async def assert_unchanged(c, fixture, paths):
     for path in paths:
         losses = "\n".join(find_losses(fixture["api"][path], await c.api("GET", path), path))
@@ -28,7 +45,7 @@ async def assert_unchanged(c, fixture, paths):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_swarm_resumes_with_all_objects_and_containers(release):
-    fixture = load_fixture(release)
+    fixture = load_lasting(release)
     containers = (container for host in fixture["hosts"].values() for container in host["containers"])
     running = {id_ for id_, _, _, status in containers if status == "running"}
 
@@ -40,7 +57,10 @@ def test_swarm_resumes_with_all_objects_and_containers(release):
             if kind is not Attachment:  # the recorded one has no container, so its node releases it
                 assert table.rows.keys() >= set(fixture["rows"].get(kind.__name__, ())), kind
         assert c.store.feature_level == features.CURRENT
-        assert sorted(c.store.logins.rows) == (["registry.test"] if release in WITH_EVERY_KIND else [])
+        assert c.store.logins.rows.keys() == fixture["records"].get("Login", {}).keys()
+        for name, host in fixture["hosts"].items():
+            for volume, recorded in host.get("volumes", {}).items():
+                assert c[name].volumes.read(volume) == recorded.get("Rows", []), (name, volume)
         assert len({sum(manager.store.snapshot().digests()) for _, manager in c.managers()}) == 1
         nodes = [node for node in await c.api("GET", "/nodes") if node["Status"]["State"] != "down"]
         assert {node["Description"]["AgentVersion"] for node in nodes} == {compute_version()}
@@ -58,7 +78,7 @@ def test_swarm_resumes_with_all_objects_and_containers(release):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_backup_restores(release):
-    fixture = load_fixture(release)
+    fixture = load_lasting(release)
 
     async def run(c):
         await asyncio.sleep(fixture["time"])
@@ -81,8 +101,10 @@ def test_backup_restores(release):
 def test_expired_certificates_of_format_1_are_reissued():
     async def run(c):
         await resume_swarm(c, load_fixture(FORMAT_1), downtime_s=100 * 86400)
+        ids = [host.node_id for host in c.hosts.values() if host.process]
+        assert len(set(ids)) == 4
         await c.until(
-            "new certificates", lambda: " ".join(n.id for n in c.store.nodes.all() if not n.cert_keys), 120
+            "new certificates", lambda: " ".join(i for i in ids if not c.store.nodes.get(i).cert_keys), 120
         )
 
     with simulation(SEED) as sim:

@@ -369,7 +369,8 @@ def test_endpoints_of_a_removed_container_are_forgotten(tmp_path):
 def test_legacy_container_keeps_its_settings_and_frees_its_port(tmp_path):
     async def scenario(a):
         port = PortConfig(protocol="tcp", target_port=80, published_port=8080, publish_mode="host")
-        await a.ask(AttachContainer(NODE_ID, "plain", (WantedNetwork("open", "", ("nick",)),), "", (port,)))
+        await a.ask(AttachContainer(NODE_ID, "plain", (WantedNetwork("open", "", ("nick",)),)))
+        a.backend.put(replace(a.rows[0], ports=(port,)))  # as its release has stored them
         before = a.view()
         a.created = [RUN]
         a.endpoints = {

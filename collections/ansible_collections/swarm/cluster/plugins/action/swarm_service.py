@@ -3,12 +3,14 @@
 
 from __future__ import annotations
 
+from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import DeclaringAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Stepwise, switch
 
 
-class ActionModule(Stepwise):
+class ActionModule(Stepwise, DeclaringAction):
     """Runs the module of the same name."""
 
+    kind = "service"
     wait_s = 600
 
     def waits(self, arguments):

@@ -10,12 +10,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils._masking import expa
 from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
+from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import DeclaringAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Stepwise, switch
 
 
-class ActionModule(Stepwise):
+class ActionModule(Stepwise, DeclaringAction):
     """Runs the module of the same name."""
 
+    kind = "stack"
     wait_s = 600
 
     def _execute_module(self, module_args=None, task_vars=None, **more):

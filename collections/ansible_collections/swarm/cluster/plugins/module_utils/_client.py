@@ -107,6 +107,7 @@ class Client:
         self.patience = patience
         self.check_mode = check_mode
         self._engine_api = None
+        self.swarm_id = ""  # once require_manager has passed
         self.is_accepted = False  # a response has shown that the agent's release is recent enough
         self.awaits_change = False  # a module has made its change, so a lost connection must not fail it at once
         self.manager_info = None  # from swarm_workloads, which gets it once for all entries: /info is slow
@@ -121,7 +122,7 @@ class Client:
             path = CONTEXT + module.params["context"]
         elif path == default:
             path = os.environ.get("SWARM_AGENT_SOCKET", default)
-        client = cls(path, module.params["timeout"], check_mode=module.check_mode)
+        client = getattr(module, "make_client", cls)(path, module.params["timeout"], check_mode=module.check_mode)
         client.awaits_change = bool(module.params.get("resume"))
         client.manager_info = module.params.get("manager_info")
         return client
@@ -312,6 +313,7 @@ def require_manager(client, any_release=False):
         return client.manager_info
     info = client.get("/info")
     if is_manager(info):
+        client.swarm_id = (info["Swarm"].get("Cluster") or {}).get("ID", "")
         if not (any_release or client.is_accepted) and (refusal := _release_check.judge_level(info["Swarm"]["FeatureLevel"])):
             raise ApiError(refusal)
         return info

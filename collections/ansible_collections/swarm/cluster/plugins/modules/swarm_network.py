@@ -135,12 +135,12 @@ changes:
   sample: ["Internal"]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _declaration, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._network_module import NetworkModule, assignments, build_argument_spec
 
 
 def main():
-    module = _community_options.CompatibleModule(_community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _declaration.DeclaringModule(_community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
 
 

@@ -300,12 +300,12 @@ state_text:
 
 from functools import partial
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _controls, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _controls, _declaration, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._service_module import ServiceModule, assignments_of, build_argument_spec
 
 
 def main():
-    module = _community_options.CompatibleModule(_community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _declaration.DeclaringModule(_community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
     run = partial(_controls.control_service, module) if module.params["state"] in _controls.ACTIONS else ServiceModule(module).run
     _outcome.finish(module, "swarm_service " + module.params["name"], run, assignments_of(module.params["mode"]))
 

@@ -475,12 +475,12 @@ urls:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _declaration, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import REQUIRED_IF, StackModule, build_argument_spec
 
 
 def main():
-    module = _community_options.CompatibleModule(
+    module = _declaration.DeclaringModule(
         {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF
     )
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)

@@ -92,6 +92,8 @@ def _format_verified(health: dict[str, Any]) -> str:
         return "damaged"
     if health.get("Error") or health.get("FailedLoad"):  # after an error, the repository may be gone
         return "failed"
+    if health.get("Load", {}).get("State") == "skipped":  # the backup was read, but its dump is unproven
+        return "not loaded"
     return f"{health['Verified']['At'][:19]}Z" if health.get("Verified") else "-"
 
 

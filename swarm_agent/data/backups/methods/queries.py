@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from swarm_agent.data.backups.methods import recipes
@@ -23,7 +24,9 @@ class DatabaseQuery(NamedTuple):
 
 class ServerOptions(NamedTuple):
     words: tuple[str, ...]
-    unknown: tuple[str, ...]  # the names of those that are left out because only a shell knows their values
+    unknown: tuple[
+        str, ...
+    ]  # the names of those that are left out because their values are not available here
 
 
 # The agent keeps the standard input open, so the container ends with the agent.
@@ -202,6 +205,7 @@ QUERIES = {
     "valkey": DatabaseQuery(_REDIS, _REDIS_OMITTED),
 }
 _NAME = re.compile(r"(?:-c ?|--(?:loose[-_])?|-)([\w.-]*)")
+_POSTGRESQL_FILE = re.compile(r"(?:-c ?|--)(?:config|ident)[-_]file=(.+)")
 _SHELL = re.compile(r"[$`]|^\d?[<>]")
 _FIRST = re.compile(r"--(no-)?defaults.*")  # MySQL accepts these only before all others
 
@@ -210,8 +214,13 @@ def build_command(query: DatabaseQuery, options: Sequence[str]) -> tuple[str, ..
     return recipes.build_command(_FRAME.replace("SCRIPT", query.script), *options)
 
 
-def select_options(query: DatabaseQuery, arguments: Sequence[str], recorded: Sequence[str]) -> ServerOptions:
-    """Return the scratch server's options: the service's ``arguments``, which override the ``recorded``."""
+def select_options(
+    query: DatabaseQuery, arguments: Sequence[str], recorded: Sequence[str], absent: Sequence[str] = ()
+) -> ServerOptions:
+    """Return the scratch server's options: the service's ``arguments``, which override the ``recorded``.
+
+    PostgreSQL starts with its default settings if its own are below one of the ``absent`` paths.
+    """
     groups: list[list[str]] = []
     for word in arguments:
         if not groups or re.match("-[^0-9]", word):
@@ -223,7 +232,9 @@ def select_options(query: DatabaseQuery, arguments: Sequence[str], recorded: Seq
         named = _NAME.match(" ".join(group))
         if named and re.fullmatch(query.omitted, named[1].replace("_", "-").lower()):
             continue
-        if any(map(_SHELL.search, group)):
+        settings = _POSTGRESQL_FILE.fullmatch(" ".join(group))
+        is_absent = settings and any(map(PurePosixPath(settings[1]).is_relative_to, absent))
+        if is_absent or any(map(_SHELL.search, group)):
             unknown.append(named[1] if named else "the configuration file")
         else:
             (first if _FIRST.fullmatch(group[0]) else words).extend(group)

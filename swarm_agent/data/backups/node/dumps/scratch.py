@@ -235,7 +235,7 @@ class _ScratchLoader(DumpLoader):
         recorded = []
         if recipe.takes_options:
             recorded = queries.list_recorded(self._header, await self._list_server_options(config))
-        options = queries.select_options(query, arguments, recorded)
+        options = queries.select_options(query, arguments, recorded, self._step.absent_paths)
         if recipe.marker == "PG_VERSION":  # the restore may have moved it
             found = await asyncio.to_thread(find_databases, scratch / "data")
             place = place if place in found else min(found, default=place)

@@ -67,8 +67,10 @@ def test_postgresql_is_queried_without_acting_on_production(node, monkeypatch):
 
     state, detail = load(node, "-c", "shared_preload_libraries=absent")
     assert (state, '"absent"' in detail) == ("failed", True)
-    state, detail = load(node, "-c", "config_file=/config/pg.conf", absent_paths=("/config",))
-    assert (state, "lacks the service's /config" in detail) == ("skipped", True)
+    mounted = ("-c", "config_file=/config/pg.conf")
+    assert load(node, *mounted, absent_paths=("/config",)) == ("loaded", "read 100 rows in 1 table")
+    state, detail = load(node, *mounted, "-c", "shared_preload_libraries=absent", absent_paths=("/config",))
+    assert (state, "lacks the value of config_file" in detail) == ("skipped", True)
     assert load(node, "-c", "config_file=/etc/postgresql/made-by-the-entrypoint.conf")[0] == "skipped"
 
     # Like PostgreSQL 13 and 14, end the archive within a block. BusyBox rejects that without the padding.

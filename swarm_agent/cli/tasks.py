@@ -58,6 +58,7 @@ MAX_AHEAD = 256 << 20
 STALL_S = 0.1
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
+NOT_STARTED = "the command was not started: "  # swarm_exec then reports no change
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
 _GAP_WARNING = b"warning: incomplete log stream: "  # has the manager's time, and is no part of a log
 _STYLE = re.compile(r"(\x1b\[[0-9;]*m|\t|\r?\n)")  # what a log may do on a terminal
@@ -104,9 +105,6 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     words = arguments.words[1:] if arguments.words[:1] == ["--"] else arguments.words
     if not arguments.task or not words:
         raise Failed("name a task and a command: swarmctl exec web.1 -- ls /")
-    running = [t for t in find_tasks(path, arguments.task) if t["Status"]["State"] == "running"]
-    if not running:
-        raise Failed(f"no task of {arguments.task} is running: swarmctl why SERVICE shows the cause")
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
     wanted = {
         "Cmd": words,
@@ -115,17 +113,29 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
         "WorkingDir": arguments.workdir,
         "Env": arguments.env,
     }
-    with open_exec(path, running[0]["ID"], wanted) as streams:
+    try:
+        running = [t for t in find_tasks(path, arguments.task) if t["Status"]["State"] == "running"]
+        if not running:
+            raise Failed(f"no task of {arguments.task} is running: swarmctl why SERVICE shows the cause")
+        command = create_exec(path, running[0]["ID"], wanted)
+    except Failed as error:
+        error.args = (f"{NOT_STARTED}{error}",)
+        raise
+    with open_exec(path, command, has_terminal=has_terminal) as streams:
         sys.exit(relay(path, *streams, has_terminal=has_terminal))
 
 
-@contextlib.contextmanager
-def open_exec(path: str, task_id: str, wanted: Json) -> Iterator[Streams]:
-    """Start a command in a running task. ``wanted``: as for Docker's exec."""
+def create_exec(path: str, task_id: str, wanted: Json) -> str:
+    """Prepare a command in a running task, and return its path. ``wanted``: as for Docker's exec."""
     body = {**wanted, "AttachStdin": True, "AttachStdout": True, "AttachStderr": True}
     target = f"/swarm-agent/tasks/{task_id}/exec"
-    command = f"{target}/{call(path, 'POST', target, {k: v for k, v in body.items() if v})['Id']}"
-    sock, answer = open_stream(path, f"{command}/start", {"Tty": wanted["Tty"]}, f"\n{OUTCOME_UNKNOWN}")
+    return f"{target}/{call(path, 'POST', target, {k: v for k, v in body.items() if v})['Id']}"
+
+
+@contextlib.contextmanager
+def open_exec(path: str, command: str, *, has_terminal: bool = False) -> Iterator[Streams]:
+    """Start a command that ``create_exec`` has prepared."""
+    sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal}, f"\n{OUTCOME_UNKNOWN}")
     with sock, answer:
         yield command, sock, answer
 

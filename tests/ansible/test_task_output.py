@@ -4,6 +4,7 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _job_output
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client, Unreachable
 
+from swarm_agent.cli import tasks
 from tests.ansible.test_outcomes import JOB, swarm  # noqa: F401 - a fixture
 from tests.lib.ansible_modules import run_module
 
@@ -106,3 +107,14 @@ def test_exec_expands_variables_unless_they_are_literal(capsys, tmp_path, monkey
     result = run_module(capsys, str(tmp_path / "unused"), "swarm_exec", **options)
     expected = "A=a/home/jo web -- ls /home/jo /home/jo" if is_expanded else "A=a$HOME web -- ls ~ $HOME"
     assert result["stdout"].endswith(f"{expected}\n")
+
+
+@pytest.mark.parametrize(
+    ("error", "changed"), [(f"swarmctl: {tasks.NOT_STARTED}not allowed", False), ("ls: no such file", True)]
+)
+def test_refused_exec_changes_nothing(capsys, tmp_path, monkeypatch, error, changed):
+    (tmp_path / "swarmctl").write_text(f"#!/bin/sh\necho '{error}' >&2\nexit 2\n")
+    (tmp_path / "swarmctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    result = run_module(capsys, str(tmp_path / "unused"), "swarm_exec", task="web", argv=["ls"])
+    assert (result["failed"], result["changed"], "exited with" in result["msg"]) == (True, changed, changed)

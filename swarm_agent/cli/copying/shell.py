@@ -123,7 +123,7 @@ def run_script(path: str, task: CopyTask, user: str, script: str, *words: str) -
     marker = secrets.token_hex(16)
     body = {"Cmd": ["sh", "-c", script, "sh", marker, *words], "User": user, "WorkingDir": "/", "Tty": False}
     if task.id:
-        opened = tasks.open_exec(path, task.id, body)
+        opened = tasks.open_exec(path, tasks.create_exec(path, task.id, body))
     else:
         opened = one_off.open_task(path, task.service, {**body, "Entrypoint": [], "Slot": task.slot})
     with opened as (target, sock, response):

@@ -83,11 +83,10 @@ def web(tmp_path, monkeypatch, capsysbinary):
     monkeypatch.setattr(tasks, "read_pieces", lambda output, **_: output)
     for module in (command, one_off):
         monkeypatch.setattr(module, "call", service.call)
-    for module, start, wait in (
-        (tasks, "open_exec", "read_exit_code"),
-        (one_off, "open_task", "wait_for_result"),
-    ):
-        monkeypatch.setattr(module, start, service.open)
+    monkeypatch.setattr(tasks, "create_exec", lambda _, *request: request)
+    monkeypatch.setattr(tasks, "open_exec", lambda path, request: service.open(path, *request))
+    monkeypatch.setattr(one_off, "open_task", service.open)
+    for module, wait in ((tasks, "read_exit_code"), (one_off, "wait_for_result")):
         monkeypatch.setattr(module, wait, lambda _, process: process.wait())
     for name, text in {"src/a": "new", "src/sub/b": "new", "dst/a": "old", "dst/sub/kept": "old"}.items():
         (tmp_path / "files" / name).parent.mkdir(parents=True, exist_ok=True)

@@ -131,6 +131,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._private_options imp
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 EXIT_NO_RESULT = 125  # of swarmctl run
+NOT_STARTED = "swarmctl: the command was not started: "  # as swarmctl exec prints it
 
 
 def check_options(params):
@@ -165,6 +166,8 @@ def run(module):
         cause = "the command exited with %d: %s" % (code, err.strip() or out.strip())
         if params["one_off"] and code == EXIT_NO_RESULT and "swarmctl: " in err:
             cause = err.rpartition("swarmctl: ")[2].strip()
+        elif code == 2 and not out and NOT_STARTED in err:
+            cause, result["changed"] = err.rpartition("swarmctl: ")[2].strip(), False
         module.fail_json(msg="swarm_exec %s: %s" % (params["task"], cause), **result)
     return result
 

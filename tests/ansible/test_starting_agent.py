@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils import _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _process
 from ansible_collections.swarm.cluster.plugins.modules import swarm_host_info
 
 from devtools.hosts.swarm import play
@@ -71,3 +71,15 @@ def test_unknown_node_is_explained_by_its_agent_state(tmp_path):
     book.write_text(json.dumps([content]))
     output = " ".join(play(inventory, playbook=str(book)).said.split())
     assert [state for state, cause in causes.items() if f"{state} {cause}" not in output] == [], output
+
+
+def test_module_waits_for_a_manager_that_is_starting(monkeypatch):
+    starting, manager = {"Swarm": {"LocalNodeState": "pending"}}, {"Swarm": {"ControlAvailable": True}}
+    now = [0]
+    clock = SimpleNamespace(monotonic=lambda: now[0], sleep=lambda _: now.__setitem__(0, now[0] + 1))
+    monkeypatch.setattr(_client, "time", clock)
+    client = _client.Client("/unused", timeout=5)
+    client.get = lambda _: starting if now[0] < 10 else manager
+    with pytest.raises(_client.ApiError, match="still starting or joining after 5 s"):
+        _client.require_manager(client, any_release=True)
+    assert _client.require_manager(client, any_release=True) == manager

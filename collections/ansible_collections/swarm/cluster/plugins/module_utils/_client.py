@@ -311,7 +311,12 @@ def require_manager(client, any_release=False):
     """
     if client.manager_info:
         return client.manager_info
-    info = client.get("/info")
+    info, deadline = client.get("/info"), time.monotonic() + client.timeout
+    while (info.get("Swarm") or {}).get("LocalNodeState") == "pending" and not is_manager(info):
+        if time.monotonic() > deadline:
+            raise ApiError("swarm-agent is still starting or joining after %d s: see journalctl -u swarm-agent" % client.timeout)
+        time.sleep(0.5)
+        info = client.get("/info")
     if is_manager(info):
         client.swarm_id = (info["Swarm"].get("Cluster") or {}).get("ID", "")
         if not (any_release or client.is_accepted) and (refusal := _release_check.judge_level(info["Swarm"]["FeatureLevel"])):

@@ -1,5 +1,7 @@
 """A stack's restore fetches every volume before it replaces any, in a simulated swarm with three nodes."""
 
+from datetime import datetime, timedelta, timezone
+
 import pytest
 
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
@@ -196,3 +198,24 @@ def test_failed_activation_is_repeated_before_any_task_starts(swarm, deploy):
     site.storages["w2"].errors.clear()
     wait_for_end(swarm, site)
     assert list_restored(site) == BOTH
+
+
+def test_restore_returns_to_a_time_and_waits_for_the_services(swarm, deploy, swarmctl):
+    site = deploy()
+    swarm.sleep(5)
+    wanted = swarm.run("swarm_volume_backup", stack="shop")["backups"]
+    swarm.sleep(5)
+    seconds = max(site.record(name).last_backup.at for name in BOTH) / 1e9 + 1
+    before = datetime.fromtimestamp(seconds, timezone(timedelta(hours=-5))).isoformat()
+    assert swarm.run("swarm_volume_backup", stack="shop")["backups"].keys() == wanted.keys() == set(BOTH)
+
+    for text, error in (("2001-01-01", "no backup from before 2001-01-01T00:00:00Z"), ("noon", "not a time")):
+        result = swarm.run("swarm_volume_restore", stack="shop", before=text, replace=True)
+        assert (error in result["msg"], result["changed"]) == (True, False), result
+    result = swarm.run("swarm_volume_restore", stack="shop", before=before, replace=True)
+    assert {one["volume"]: one["id"] for one in result["backups"]} == wanted
+    assert (len(site.list_running()), result["warnings"]) == (2, [])
+
+    for command, name in (("stack", "shop"), ("volume", FILES)):
+        code, output = swarmctl("restore", "--before", before, command=command, name=name)
+        assert (code, f"{FILES}: restored backup {wanted[FILES]} " in output) == (0, True), output

@@ -181,9 +181,10 @@ def _plan_restores(
     """Return the plan of each group of volumes, by its first one, and the errors by volume."""
     plans: dict[str, Json] = {}
     errors = {}
+    body = {"Force": arguments.force} | ({"Backup": arguments.backup} if arguments.backup else {})
     for name in (name for name in names if name not in _list_planned(plans.values())):
         try:
-            plan = replacement.fetch_plan(path, name, {"Force": arguments.force}, only_lost=arguments.lost)
+            plan = replacement.fetch_plan(path, name, body, only_lost=arguments.lost)
         except Failed as error:
             errors[name] = f"{name}: {error}".replace("pass --force", "pass --lost --force")
             continue
@@ -202,7 +203,8 @@ def _start_restores(
     The question can stay open while hosts return and backups are made, so the requests rule out both.
     """
     was_asked = replacement.ask(arguments, [volume for plan in plans.values() for volume in plan["Volumes"]])
-    wanted = {n: plan["Volumes"][0]["Backup"]["ID"] if was_asked else "latest" for n, plan in plans.items()}
+    is_fixed = was_asked or arguments.backup
+    wanted = {n: plan["Volumes"][0]["Backup"]["ID"] if is_fixed else "latest" for n, plan in plans.items()}
     body = {"Force": arguments.force}
     if arguments.lost:
         body["OnlyLost"] = True  # refuses data that has returned since the plan
@@ -279,4 +281,5 @@ def register(verbs: Any) -> None:
                 help="confirm that unreachable nodes with the data are off, and discard anonymous "
                 "volumes that are mounted inside the restored ones",
             )
+            replacement.add_before(command)
             replacement.add_consent(command)

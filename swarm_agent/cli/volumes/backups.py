@@ -275,6 +275,7 @@ def register(verbs: Any) -> None:
     source.add_argument(
         "--backup", metavar="ID", help="the backup to restore; by default this swarm's latest"
     )
+    replacement.add_before(source)
     source.add_argument("--copy", metavar="ID", help="a kept copy's name or snapshot number, from volume ls")
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
     scope = verb.add_mutually_exclusive_group()

@@ -84,6 +84,16 @@ def ask(arguments: argparse.Namespace, volumes: Sequence[Json], *, is_split: boo
     return True
 
 
+def add_before(options: argparse._ActionsContainer) -> None:
+    options.add_argument(
+        "--before",
+        dest="backup",
+        metavar="TIME",
+        type="before:{}".format,
+        help="restore the last backup before this time, such as 2027-01-04T15:30; in UTC without an offset",
+    )
+
+
 def add_consent(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "-y", "--yes", action="store_true", help="on a terminal, do not ask for confirmation"

@@ -9,17 +9,13 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
-from typing import Final
 
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.progress import progress, step_of
 from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.volumes import restart_wait
 from swarm_agent.cli.watching import EVERY_S
 from swarm_agent.core.objects.json_types import Json
-
-START_TIMEOUT_S: Final = 120.0
-SCHEDULE_TIMEOUT_S: Final = 10.0  # for a task that is not even starting
-_STARTING: Final = ("starting", "not_listening", "updating", "rolling_back")
 
 
 def wait_for_services(path: str, volume: Json) -> None:
@@ -41,13 +37,8 @@ def warn_of_others(read_stack: Callable[[], Json], volume: Json) -> None:
         return
     awaited = {claim["Service"] for claim in volume["Claims"]}
     for service in services:
-        if service["Name"] not in awaited and not _is_running(service):
+        if service["Name"] not in awaited and not restart_wait.is_running(service):
             print(plain(f"warning: {_describe_absence(service)}"), file=sys.stderr)
-
-
-def _is_running(service: Json) -> bool:
-    running = service["Running"] + service.get("Outdated", 0)
-    return bool(service["Job"] or service["State"] == "converged" or running >= service["Wanted"])
 
 
 def _describe_absence(service: Json) -> str:
@@ -59,10 +50,9 @@ def _wait_for_service(path: str, name: str) -> str:
     began, is_announced = time.monotonic(), False
     while True:
         (service,) = progress(path, [name])
-        if _is_running(service):
+        if restart_wait.is_running(service):
             return ""
-        is_starting = service["Reason"] in _STARTING
-        if time.monotonic() - began >= (START_TIMEOUT_S if is_starting else SCHEDULE_TIMEOUT_S):
+        if restart_wait.is_overdue(service, time.monotonic() - began):
             return _describe_absence(service)
         if not is_announced:
             is_announced = True

@@ -35,6 +35,7 @@ BY_DEFAULT = "-default"
 UNSCHEDULED = "-changes"  # ends the history of the state's backups outside the schedule
 WRITER_MEMORY = 25 * HOUR  # so that a swarm with nightly backups stays reported
 MAX_NAMED = 5
+BEFORE = "before:"  # with a time, in place of a backup's id
 
 
 class BackupOwner(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -89,7 +90,11 @@ def describe_sources(listing: Sequence[VolumeBackup], backup: VolumeBackup) -> s
 def describe(backup: VolumeBackup) -> str:
     """Return the id, time and host of a backup."""
     host = f" from host {backup.host}" if backup.host else ""
-    return f"{backup.id} of {datetime.fromtimestamp(backup.at // SECOND, UTC):%FT%TZ}{host}"
+    return f"{backup.id} of {format_time(backup.at)}{host}"
+
+
+def format_time(at: int) -> str:
+    return f"{datetime.fromtimestamp(at // SECOND, UTC):%FT%TZ}"
 
 
 def describe_shrinking(backup: VolumeBackup) -> str:

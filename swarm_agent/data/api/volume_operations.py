@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request
+from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import ListVolumeBackups, StartVolumeOperation
 from swarm_agent.core.objects.durations import parse_duration
@@ -78,7 +80,7 @@ class _RestoreRequest(ForceVolumeRequest, frozen=True, kw_only=True):
 
 
 class RestoreVolumeRequest(_RestoreRequest, frozen=True, kw_only=True):
-    """``Backup``: latest, the id of a backup, or ``copy:`` and the ``ID`` of a kept copy.
+    """``Backup``: latest, the id of a backup, ``before:`` and a time, or ``copy:`` and a kept copy's ``ID``.
 
     ``OnlyLost``: refuse to replace healthy data, or to pass over a newer copy.
     ``DespiteKept``: a volume that the swarm has set aside does not count as such a copy.
@@ -96,7 +98,7 @@ class RestoreVolumeRequest(_RestoreRequest, frozen=True, kw_only=True):
 
 
 class RestoreStackRequest(_RestoreRequest, frozen=True, kw_only=True):
-    """``Volumes``: for each one, latest or the id of a backup. The other fields apply to all of them."""
+    """``Volumes``: for each one, latest, an id, or ``before:`` and a time. The other fields apply to all."""
 
     volumes: dict[str, str] | None = None
     node: str | None = None
@@ -157,7 +159,7 @@ async def parse_restore(_backend: Reader, request: Request, wanted: str) -> Star
         raise HttpError(
             400, "only kept copies are restored as a group: for backups, use swarmctl stack restore"
         )
-    backup_id = parse_backup_id(body.backup)
+    backup_id = _parse_choice(body.backup)
     backup = _parse_location(body.repository, body.secret, body.env_secret)
     return _build(
         wanted,
@@ -186,7 +188,7 @@ async def parse_stack_restore(_backend: Reader, request: Request, wanted: str) -
         backup=_parse_location(body.repository, body.secret, body.env_secret),
         alone=bool(body.alone),
         stack=wanted,
-        backup_ids={_check_name(name): parse_backup_id(id_) for name, id_ in body.volumes.items()},
+        backup_ids={_check_name(name): _parse_choice(id_) for name, id_ in body.volumes.items()},
         **_parse_condition(body),
     )
 
@@ -199,6 +201,23 @@ def parse_backup_id(given: str | None) -> str:
     if given and not _BACKUP_ID.fullmatch(given):
         raise HttpError(400, f"backup {given!r} is neither latest nor an id from swarmctl volume backups")
     return given or ""
+
+
+def _parse_choice(given: str | None) -> str:
+    """Return the backup that a restore asks for. A time becomes nanoseconds, which the leader resolves."""
+    if not given or not given.startswith(backup_choice.BEFORE):
+        return parse_backup_id(given)
+    text = given.removeprefix(backup_choice.BEFORE)
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        moment = None
+    if moment is None or not 2000 <= moment.year <= 2200:
+        raise HttpError(
+            400, f"{text[:40]!r} is not a time: write it like 2027-01-04 or 2027-01-04T15:30+01:00"
+        )
+    seconds = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+    return f"{backup_choice.BEFORE}{round(seconds * 1e6) * 1000}"
 
 
 def _build_copy_restore(name: str, body: RestoreVolumeRequest, copy: str) -> StartVolumeOperation:

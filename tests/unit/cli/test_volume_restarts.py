@@ -4,10 +4,10 @@ from unittest import mock
 import pytest
 
 from swarm_agent.cli.client import AgentUnavailable
-from swarm_agent.cli.volumes import operations, restarts
+from swarm_agent.cli.volumes import operations, restart_wait, restarts
 
 STARTING = {"Name": "db", "State": "starting", "Reason": "starting", "Running": 0, "Wanted": 1}
-STARTING |= {"Job": None, "Message": ""}
+STARTING |= {"Job": None, "Message": "", "Outdated": 0}
 CRASHING = STARTING | {"Reason": "crash_loop", "Message": "task: non-zero exit (1)"}
 
 
@@ -24,7 +24,7 @@ def test_starting_service_is_awaited(monkeypatch, capsys, last, ending):
     progress = mock.Mock(side_effect=[[STARTING], [STARTING], last])
     monkeypatch.setattr(restarts, "progress", progress)
     monkeypatch.setattr(restarts, "EVERY_S", 0)
-    monkeypatch.setattr(restarts, "SCHEDULE_TIMEOUT_S", 0)
+    monkeypatch.setattr(restart_wait, "SCHEDULE_TIMEOUT_S", 0)
     restarts.wait_for_services("", {"Claims": [{"Service": "db"}]})
     assert progress.call_count == 3
     assert capsys.readouterr().err.endswith(ending)

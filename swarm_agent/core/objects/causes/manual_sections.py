@@ -115,7 +115,7 @@ _CODES_BY_SECTION: Final = {
     ],
     "docs/images.md#back-up-uploaded-images": ["IMAGE_COPIES_LOW"],
     "docs/images.md#survive-a-registry-outage": ["IMAGE_NOT_KEPT"],
-    "docs/volumes.md#resolve-a-warning": ["VOLUME_MOVED"],
+    "docs/volumes.md#choose-a-copy": ["VOLUME_MOVED"],
     "docs/volumes.md#return-to-a-kept-copy": ["VOLUME_COPY_DIVERGED"],
     "docs/volumes.md#data-outside-a-volume": ["VOLUME_DATA_OUTSIDE"],
     "docs/failover.md#the-price": ["LEASE_EXPIRED"],

@@ -14,6 +14,7 @@ from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Response, json_response
+from swarm_agent.core.objects.backup_choice import BEFORE
 from swarm_agent.core.objects.commands import StartVolumeOperation
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
@@ -161,13 +162,17 @@ async def _split(
             one = replace(command, volume=name, backup_id=backup_id)
             requests.append((one, await _choose_sources(backend.store, one, _Repositories(backend, one))))
             covered.update(requests[-1][1])
-        elif backup_id not in ("", "latest") and not covered[name].id.startswith(backup_id[:8]):
+        elif _is_id(backup_id) and not covered[name].id.startswith(backup_id[:8]):
             raise InvalidSpec(
                 f"volume {name} would be restored from backup {covered[name].id} together with the volumes "
                 f"that it is backed up with, and not from {backup_id}. Name only one of these volumes, or "
                 "set the field Alone"
             )
     return requests
+
+
+def _is_id(wanted: str) -> bool:
+    return wanted not in ("", "latest") and not wanted.startswith(BEFORE)
 
 
 def _check_members(store: Store, command: StartVolumeOperation) -> None:
@@ -203,11 +208,11 @@ async def _choose_sources(
     names = {one: lookups.choose_source(store, one) for one in _list_members(store, command)}
     if command.backup_of not in ("", name):
         names[name] = command.backup_of
-    elif names[name] != name and wanted != "latest":  # the id may be from either repository
+    elif names[name] != name and _is_id(wanted):  # the id may be from either repository
         await repositories.read(name)
         if any(one.id.startswith(wanted[:8]) for one in repositories.listings[name]):
             names[name] = name
-    if len(names) == 1:
+    if len(names) == 1 and not wanted.startswith(BEFORE):
         return {name: _Source(names[name], wanted)}
     await repositories.read(*names.values())
     for one, backup_of in names.items():
@@ -215,7 +220,11 @@ async def _choose_sources(
             other = f"volume {name} is restored with {one}, but {error}; {restores.ALONE}"
             raise FailedPrecondition(error + _explain_unmounted(store, name) if one == name else other)
     listings = {one: repositories.listings[backup_of] for one, backup_of in names.items()}
-    ids = restores.match_backups(name, wanted, listings, backups.build_owner(store, names[name]))
+    owner = backups.build_owner(store, names[name])
+    if wanted.startswith(BEFORE):
+        ids = restores.match_before(name, int(wanted.removeprefix(BEFORE)), listings, owner)
+    else:
+        ids = restores.match_backups(name, wanted, listings, owner)
     return {one: _Source(names[one], id_) for one, id_ in ids.items()}
 
 

@@ -95,6 +95,36 @@ def match_backups(
     )
 
 
+def match_before(
+    name: str, at: int, listings: Mapping[str, Sequence[VolumeBackup]], owner: BackupOwner
+) -> dict[str, str]:
+    """Like ``match_backups``, for this swarm's last backup that all volumes have made before a time."""
+    line = backup_choice.list_preferred(listings[name], owner)
+    for backup in reversed(line):
+        found = {one: _find_partner(backup, listings[name], listings[one]) for one in listings if one != name}
+        chosen = {name: backup.id, **found}
+        members = [other for one in chosen for other in listings[one] if other.id == chosen[one]]
+        if all(found.values()) and all(one.at < at for one in members):
+            _refuse_incomplete(name, members)
+            return chosen
+    others = ", ".join(one for one in listings if one != name)
+    together = f" that was made together with {others}" if others else ""
+    raise FailedPrecondition(
+        f"volume {name} has no backup from before {backup_choice.format_time(at)}{together}: "
+        f"see swarmctl volume backups {name}"
+    )
+
+
+def _refuse_incomplete(name: str, chosen: Sequence[VolumeBackup]) -> None:
+    """Only an id selects a backup that may lack data, because an earlier one may be the better choice."""
+    for backup in chosen:
+        if backup.shrunk_from or backup.is_empty:
+            raise FailedPrecondition(
+                f"backup {backup_choice.describe(backup)} is the last one before that time, but so small "
+                f"that it may be incomplete: choose one by its id from swarmctl volume backups {name}"
+            )
+
+
 def _check_defaults(chosen: Mapping[str, str], listings: Mapping[str, Sequence[VolumeBackup]]) -> None:
     for name, id_ in chosen.items():
         backup_choice.check_default(name, next(one for one in listings[name] if one.id == id_))

@@ -1,11 +1,12 @@
 """The choice of backups for the volumes of a task."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
-from swarm_agent.data.backups.restore.restores import match_backups
+from swarm_agent.data.backups.restore.restores import match_backups, match_before
 
 
 def parse(text):
@@ -36,3 +37,28 @@ def test_volumes_come_from_one_backup(data, wal, wanted, expected):
             match_backups(*arguments)
     else:
         assert match_backups(*arguments) == {"data": expected[0], "wal": expected[1]}
+
+
+@pytest.mark.parametrize(
+    ("data", "wal", "seconds", "expected"),
+    [
+        ("a:0:x b:60:y", "c:0:x d:60:y", 61, "bd"),
+        ("a:0:x b:60:y", "c:0:x d:60:y", 60, "ac"),
+        ("a:0:x b:60:y", "c:0:x d:70:y", 65, "ac"),
+        ("a:0:x:own b:60:y:other", "c:0:x:own d:60:y:other", 99, "ac"),
+        ("a:10:x", "c:10:x", 5, "no backup from before 1970-01-01T00:00:05Z that was made together with wal"),
+    ],
+)
+def test_time_selects_the_last_backup_that_all_volumes_made_before_it(data, wal, seconds, expected):
+    arguments = ("data", seconds * 10**9, {"data": parse(data), "wal": parse(wal)}, BackupOwner(swarm="own"))
+    if " " in expected:
+        with pytest.raises(FailedPrecondition, match=expected):
+            match_before(*arguments)
+    else:
+        assert match_before(*arguments) == {"data": expected[0], "wal": expected[1]}
+
+
+def test_time_selects_no_backup_that_has_shrunk():
+    good, small = parse("a:0 b:60")
+    with pytest.raises(FailedPrecondition, match=r"backup b .* may be incomplete"):
+        match_before("data", 99 * 10**9, {"data": [good, replace(small, shrunk_from="a")]}, BackupOwner())

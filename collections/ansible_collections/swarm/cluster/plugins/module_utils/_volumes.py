@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _restart_wait
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 Json = dict[str, Any]
@@ -128,6 +128,18 @@ class VolumeClient:
         if volume.get("Lookup") != "due":
             return volume
         return self._wait(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])
+
+    def wait_for_service(self, name: str) -> str:
+        """Wait until a service runs again. Return why it does not, or an empty string."""
+        began = time.monotonic()
+        while True:
+            (progress,) = self.client.get("/swarm-agent/progress", {"services": name})
+            if _restart_wait.is_running(progress):
+                return ""
+            if _restart_wait.is_overdue(progress, time.monotonic() - began):
+                waits_for = progress["WaitsFor"]
+                return f"it {waits_for}" if waits_for else progress["Message"] or progress["State"]
+            time.sleep(POLL_S)
 
     def operate(self, name: str, verb: str, body: Json, path: str = "") -> Json:
         """Act on a volume, or with ``path`` on those of a stack."""

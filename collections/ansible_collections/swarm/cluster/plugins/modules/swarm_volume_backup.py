@@ -118,6 +118,12 @@ volumes:
   type: list
   elements: str
   sample: [shop_data]
+backups:
+  description: ID of the new backup, by volume. Empty in check mode.
+  returned: when O(operation=backup)
+  type: dict
+  sample: {shop_data: 5cbcea09}
+  version_added: 0.13.0
 verified:
   description: ID of the backup that was read and is intact, by volume. Empty in check mode.
   returned: when O(operation=verify)
@@ -161,6 +167,8 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     started = volumes.operate(name, "backup", {"AcceptSize": volumes.module.params["accept_size"] or None})
     for member in () if volumes.module.check_mode else started["Volumes"]:
         last = volumes.find(member).get("LastBackup") or {}
+        if last:
+            volumes.details["backups"][member] = last["ID"]
         if last.get("Fallback") and (reason := last.get("Instant", {}).get("Reason")):
             method = "plain files" if last["Fallback"] == "files" else "a point-in-time copy"
             volumes.module.warn(f"{member}: backup {last['ID']} fell back to {method}: {reason}")
@@ -231,7 +239,7 @@ def run(module: AnsibleModule) -> _volumes.Json:
     if params["load"]:
         volumes.details["loads"] = {}
     if params["operation"] == "backup":
-        volumes.details["shrunk"] = {}
+        volumes.details.update(backups={}, shrunk={})
     if backs_up_all:
         warn_of_omitted(volumes)
     if params["remove_old"]:

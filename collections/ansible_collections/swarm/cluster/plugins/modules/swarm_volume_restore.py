@@ -15,6 +15,7 @@ description:
   - Volumes that are backed up together are restored together.
     If one of them is available, set O(replace) or O(alone).
   - Healthy volumes stay as they are, like with C(swarmctl stack restore --lost), unless O(replace=true).
+  - Waits until the services run again, and warns of one that does not run within two minutes.
   - Replaced data is kept as a copy until C(swarmctl volume prune).
   - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
 extends_documentation_fragment:
@@ -56,6 +57,12 @@ options:
       - ID of the backup. By default the latest of this swarm, or of the swarm that it was restored from.
       - Required if only other swarms have backups, and they wrote at the same time.
     type: str
+  before:
+    description:
+      - Restore the last backup before this time, such as V(2027-01-04) or V(2027-01-04T15:30+01:00).
+      - A date means its beginning, and a time without an offset is in UTC.
+    type: str
+    version_added: 0.13.0
   backup_of:
     description: Restore the backup of this other volume as O(name).
     type: str
@@ -111,6 +118,12 @@ EXAMPLES = r"""
   swarm.cluster.swarm_volume_restore:
     name: shop_data
     backup: 5cbcea09
+    replace: true
+
+- name: Return to the last backups before a mistake
+  swarm.cluster.swarm_volume_restore:
+    stack: shop
+    before: 2027-01-04T15:30+01:00
     replace: true
 """
 
@@ -195,6 +208,8 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
     params = volumes.module.params
     volumes.wait_until_idle(name)
     body = {field: params[option] for option, field in FIELDS.items() if params[option] is not None}
+    if params["before"] is not None:
+        body["Backup"] = f"before:{params['before']}"
     if params["alone"]:
         body["Alone"] = True
     body.update(OnlyLost=not params["replace"], DespiteKept=True)
@@ -222,18 +237,16 @@ def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:
             )
 
 
-def warn_of_waiting(volumes: _volumes.VolumeClient, names: list[str]) -> None:
-    """A restore replaces tasks, and their successors wait for a dependency that is stopped."""
+def wait_for_services(volumes: _volumes.VolumeClient, names: list[str]) -> None:
+    """Wait for the volumes' services. A problem is only a warning, so that nobody repeats the restore."""
     if volumes.module.check_mode:
         return
     for service in sorted({one["Service"] for name in names for one in volumes.find(name).get("Claims", ())}):
         try:
-            waits_for = volumes.client.get("/swarm-agent/progress", {"services": service})[0]["WaitsFor"]
-        except ApiError as error:  # the restore has succeeded, and must not be repeated
+            if cause := volumes.wait_for_service(service):
+                volumes.module.warn(f"{service} does not run after the restore: {cause}")
+        except ApiError as error:
             volumes.module.warn(f"cannot check whether {service} runs: {error}")
-            continue
-        if waits_for.endswith("which is stopped"):
-            volumes.module.warn(f"{service} does not run after the restore: it {waits_for}")
 
 
 def report(volumes: _volumes.VolumeClient, restored: list[str], request: Request) -> None:
@@ -282,7 +295,8 @@ def restore_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     unchanged = apply(volumes, check)
     if not requests:
         return unchanged
-    body = dict(next(iter(requests.values())).body, Volumes=dict.fromkeys(requests, "latest"))
+    body = dict(next(iter(requests.values())).body)
+    body["Volumes"] = dict.fromkeys(requests, body.pop("Backup", "latest"))
     path = f"/swarm-agent/stacks/{quote(volumes.module.params['stack'], safe='')}/restore"
     errors = []
     for started in volumes.client.call("POST", path, body={**body, "DryRun": volumes.module.check_mode}):
@@ -303,6 +317,7 @@ def main() -> None:
         name={"type": "str"},
         node={"type": "str"},
         backup={"type": "str"},
+        before={"type": "str"},
         backup_of={"type": "str"},
         repository={"type": "str"},
         secret={"type": "str", "no_log": False},
@@ -313,7 +328,7 @@ def main() -> None:
     )
     module = PrivateOptionsModule(
         argument_spec=spec,
-        mutually_exclusive=[("name", "stack")],
+        mutually_exclusive=[("name", "stack"), ("backup", "before")],
         required_by={"backup": "name", "backup_of": "name"},
         supports_check_mode=True,
     )
@@ -325,7 +340,7 @@ def main() -> None:
             result = restore_stack(volumes)
         else:
             result = apply(volumes, lambda name: restore(volumes, name))
-        warn_of_waiting(volumes, volumes.changed)
+        wait_for_services(volumes, volumes.changed)
         return result
 
     _outcome.finish(module, LABEL, run)

@@ -1,0 +1,23 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection and swarmctl: decide how long to wait for a service whose volume was replaced.
+
+swarmctl uses this file too: ``swarm_agent/cli/volumes/restart_wait.py`` is a link to it. So it must run on
+Python 3.9 and import only the standard library.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+START_TIMEOUT_S = 120.0
+SCHEDULE_TIMEOUT_S = 10.0  # for a task that is not even starting
+_STARTING = ("starting", "not_listening", "updating", "rolling_back")
+
+
+def is_running(progress: dict[str, Any]) -> bool:
+    running = progress["Running"] + progress["Outdated"]
+    return bool(progress["Job"] or progress["State"] == "converged" or running >= progress["Wanted"])
+
+
+def is_overdue(progress: dict[str, Any], waited_s: float) -> bool:
+    return waited_s >= (START_TIMEOUT_S if progress["Reason"] in _STARTING else SCHEDULE_TIMEOUT_S)

@@ -1,6 +1,7 @@
 """The decisions of a proxy host that need no HAProxy. tests/cluster/https runs the real one."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -10,11 +11,17 @@ from swarm_agent.core.network.model.proxy_view import ProxyRoute, ProxyTarget, P
 from swarm_agent.core.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.core.objects.samples import TrafficSample, sum_traffic
 from swarm_agent.https.proxy import controller, route_map
-from swarm_agent.https.proxy.configuration import BACKENDS
+from swarm_agent.https.proxy.configuration import BACKENDS, CONFIG, FRONTS, HOSTS, ROUTES, ProxyListeners
 from swarm_agent.https.proxy.double_counts import DoubleCountFilter
+from swarm_agent.https.proxy.driver import ProxyDriver
 from swarm_agent.https.proxy.failing_routes import FailingRoutes
 from swarm_agent.https.proxy.rules import assign_backends, classify_targets
-from swarm_agent.https.proxy.runtime_api import ProxyUnavailable, RuntimeApi
+from swarm_agent.https.proxy.runtime_api import (
+    ProxyCommandRejected,
+    ProxyProcess,
+    ProxyUnavailable,
+    RuntimeApi,
+)
 from swarm_agent.https.proxy.traffic import TrafficMeter
 
 FAR = frozenset({"far"})
@@ -167,3 +174,23 @@ def test_backends_are_recovered_from_the_map():
     ]
     backends = {"a": "b10", "b.api.80.h2c": "b7"}
     assert route_map.parse_backends(route_map.build_lines(routes, backends)) == backends
+
+
+def test_running_process_without_the_maps_of_fronts_gets_the_files_for_its_reload(tmp_path):
+    def replace_map(path, _lines):
+        if path.name not in (ROUTES, HOSTS):  # as in 0.6 and 0.7
+            raise ProxyCommandRejected("Unknown map identifier")
+
+    driver = ProxyDriver(tmp_path, ProxyListeners())
+    api = driver.api = mock.AsyncMock(RuntimeApi)
+    api.describe_process.return_value = ProxyProcess("", (2, 6))
+    api.replace_map.side_effect = replace_map
+    api.read_map.return_value, api.list_servers.return_value = [], {}
+    api.list_certificates.return_value, api.list_loaded_certificates.return_value = set(), set()
+    (tmp_path / "certificates").mkdir()
+
+    is_unfinished = asyncio.run(driver.apply(ProxyView(), UnreachablePeers()))
+
+    assert driver.is_outdated
+    assert not is_unfinished
+    assert {CONFIG, *FRONTS} <= {path.name for path in tmp_path.iterdir()}

@@ -6,8 +6,10 @@ import contextlib
 import pytest
 
 from swarm_agent import cli
+from swarm_agent.core.objects.errors import NotFound
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.backups.api import backup
 from swarm_agent.data.backups.control import state_backups
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import play, replace
@@ -83,6 +85,20 @@ def test_module_needs_a_target_for_the_state(tmp_path, capsys):
         modules = await declare(home, capsys)
         assert (await modules.run("swarm_backup", check=True))["changed"]
         assert home.backend.store.cluster.state_backup is None
+
+    play(tmp_path, scenario)
+
+
+def test_module_only_warns_if_the_release_has_no_route_for_it(tmp_path, capsys, monkeypatch):
+    def lack_route(*_):
+        raise NotFound("page not found")
+
+    async def scenario(home):
+        modules = await declare(home, capsys)
+        monkeypatch.setattr(backup, "show_state_backup", lack_route)
+        result = await modules.run("swarm_backup")
+        assert not result["changed"]
+        assert "only on schedule" in str(result["warnings"])
 
     play(tmp_path, scenario)
 

@@ -73,15 +73,25 @@ import os
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
+STATE_BACKUP = "/swarm-agent/state-backup"
+
 
 def store_in_target(module, client):
     labels = client.get("/swarm")["Spec"].get("Labels") or {}
     if not any(key.startswith("swarm-agent.backup-target.") and key.endswith(".state-secret") for key in labels):
         return {"changed": False, "size": 0}
+    try:
+        client.get(STATE_BACKUP)
+    except _client.ApiError as error:
+        if error.status != 404:
+            raise
+        # The backup before an upgrade must not fail for this.
+        module.warn("the state was not stored in the backup target, because this manager's release does that only on schedule")
+        return {"changed": False, "size": 0}
     if module.check_mode:
         return {"changed": True, "size": 0}
     _swarmctl.must_run(module, ["backup"], module.params["wait_timeout"])
-    return {"changed": True, "size": client.get("/swarm-agent/state-backup")["LastBackup"]["Size"]}
+    return {"changed": True, "size": client.get(STATE_BACKUP)["LastBackup"]["Size"]}
 
 
 def run(module):

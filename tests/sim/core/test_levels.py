@@ -256,15 +256,21 @@ def test_low_pin_lets_a_worker_run_but_makes_no_manager_and_no_member():
 
 def test_node_takes_no_orders_from_a_leader_below_the_previous_level(monkeypatch):
     async def story(c):
+        def get_node():
+            return c.store.nodes.get(c["w1"].node_id)
+
         containers = {one.id for one in c["w1"].engine.running()}
         with monkeypatch.context() as patch:
             patch.setattr(NodeSession, "build_welcome", lambda session: Welcome(session.id, 5 * 10**9))
             await restart(c, "w1", None)
             await asyncio.sleep(30)
             assert "swarm.cluster.upgrade" in c["w1"].daemon.error
-            assert c.store.nodes.get(c["w1"].node_id).status.is_silent
+            assert get_node().status.is_silent
             assert {one.id for one in c["w1"].engine.running()} == containers != set()
+            await c.until("the next hello", lambda: "down" if get_node().status.is_silent else "", 60)
+            assert get_node().blocking_condition.message == features.OLD_LEADER
         await c.until("w1 is back", lambda: c["w1"].daemon.error or c.nodes_trouble(), 90)
+        await c.until("w1 takes tasks", lambda: "blocked" if get_node().conditions else "", 5)
 
     play(story, managers=1)
 

@@ -30,6 +30,7 @@ from swarm_agent.core.objects.errors import (
 from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.leases import RENEW_S
 from swarm_agent.core.objects.samples import NodeSample
+from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.records import Node, NodeDescription, TaskStatus
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.rpc.grpc import Call, Redirect, Rpc, is_connection_refused, is_handshake_timeout
@@ -397,6 +398,9 @@ class SessionAgent:
             networks=self._view.resume(),
             restart_s=max(0.0, self._restart_until - asyncio.get_running_loop().time()),
         )
+        about = hello.description
+        if self.old_leader:
+            hello = msgspec.structs.replace(hello, description=_mark_unusable(about))
         self._local = addr == hello.rpc_addr
         try:
             async with slowness.timeout(connect_timeout_s):  # gRPC would try a dead host for 20 s
@@ -417,6 +421,8 @@ class SessionAgent:
         self.old_leader = "" if welcome.restarts else features.OLD_LEADER
         if self.old_leader:
             raise ReleaseTooOld(self.old_leader)
+        if hello.description is not about:
+            self._described = self._described or about
         self._welcome_factors.clear()
         self._handshake_timeouts.clear()
         self._reconnect_s = 0.0 if hello.rpc_addr else welcome.reconnect_s
@@ -619,3 +625,9 @@ async def first_to_end(*works: Coroutine[Any, Any, None]) -> None:
         await cancel_tasks(tasks)
     for task in done:
         task.result()
+
+
+def _mark_unusable(about: NodeDescription) -> NodeDescription:
+    """Keep a refused leader from assigning tasks after each hello, as any type that it does not know does."""
+    refusal = NodeCondition(type="LeaderRefused", message=features.OLD_LEADER)
+    return msgspec.structs.replace(about, conditions=(*about.conditions, refusal))

@@ -171,11 +171,6 @@ def parse_user(user: str) -> tuple[int, int] | None:
     return (int(match[1]), int(match[2] or 0)) if match else None
 
 
-def has_archive(template: TaskTemplate) -> bool:
-    configs = defaults.container(template).configs or ()
-    return any(parse_part(one.file.name or "") for one in configs if one.file)
-
-
 def list_writable_archives(template: TaskTemplate) -> dict[str, str]:
     """Return the volume of each writable archive by its target; "" if the spec lacks it."""
     container = defaults.container(template)

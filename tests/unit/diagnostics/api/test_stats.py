@@ -12,6 +12,7 @@ from swarm_agent.cli.stats import drop_columns
 from swarm_agent.core.agent.tasks.container_words import end_of
 from swarm_agent.core.agent.usage.cgroups import UsageCounters
 from swarm_agent.core.agent.usage.usage_sampler import UsageReading
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.limits import MIB, USAGE_HISTORIES
 from swarm_agent.core.objects.samples import NodeSample, UsagePoint, UsageSample
@@ -114,7 +115,16 @@ def test_oom_exit_is_reported_for_an_hour_or_until_an_update(tmp_path):
         task = next(iter(store.tasks.all()))
         error = end_of({"ExitCode": 137, "OOMKilled": True}, 64 * MIB)
         home.backend.put(
-            replace(task, status=replace(task.status, state=TaskState.FAILED, err=error, finished_at=now))
+            replace(
+                task,
+                status=replace(
+                    task.status,
+                    state=TaskState.FAILED,
+                    err=error,
+                    err_code=Cause.OUT_OF_MEMORY,
+                    finished_at=now,
+                ),
+            )
         )
         assert [one.code for one in check_services(store, {}, now) if one] == ["OOM_KILLED"]
         assert not any(check_services(store, {}, now + 3601 * 10**9))
@@ -137,7 +147,9 @@ def test_oom_exit_of_a_removed_slot_is_not_reported(tmp_path):
         await create(home, LIMITED)
         store, now = home.backend.store, home.backend.now()
         task, error = next(iter(store.tasks.all())), end_of({"ExitCode": 137, "OOMKilled": True}, 64 * MIB)
-        status = replace(task.status, state=TaskState.FAILED, err=error, finished_at=now)
+        status = replace(
+            task.status, state=TaskState.FAILED, err=error, err_code=Cause.OUT_OF_MEMORY, finished_at=now
+        )
         home.backend.put(replace(task, status=status, desired_state=TaskState.REMOVE))
         assert not any(check_services(store, {}, now))
 

@@ -63,7 +63,7 @@ def check_nodes(*, dropped=(), failed=(), strangers=None, is_restore=False, remo
     """Return the refusal for six members. ``dropped``: pairs whose probe does not arrive."""
     present = [host for host in HOSTS if host not in failed]
     planned = test_port_plan.plan([], present[1:], playing=["w1"], tunnels=True)
-    planned |= {"failed": list(failed), "is_restore": is_restore, "removing": removing}
+    planned |= {"failed_hosts": list(failed), "is_restore": is_restore, "removing": removing}
     planned["hostnames"] = {host: host for host in present}
     observed = {
         host: test_port_plan.observe(f"10.0.0.{n}", node_id=host) for n, host in enumerate(present, 1)
@@ -203,7 +203,7 @@ def test_host_without_wireguard_is_refused_unless_the_inventory_opts_out(tmp_pat
     assert "no mirror" in run.output
 
 
-def run_unencrypted(folder, state, playbook, *words, **results):
+def run_unencrypted(folder, state, playbook, *words, workers="", **results):
     """Run a playbook on the manager m1, whose swarm has the node old, which is down and not listed."""
     host = test_port_plan.observe("10.0.0.1", node_id="m1")
     host["host"]["node_states"] = {"m1": ["m1", "ready"], "old": ["old", "down"]}
@@ -212,13 +212,20 @@ def run_unencrypted(folder, state, playbook, *words, **results):
     written = json.loads((folder / "results.json").read_text())
     written["m1 swarm_host_info"]["swarm"]["encryption"] = state
     (folder / "results.json").write_text(json.dumps(written))
-    return run_playbook(folder, "[managers]\nm1", f"swarm.cluster.{playbook}", *words)
+    return run_playbook(folder, f"[managers]\nm1\n[workers]\n{workers}", f"swarm.cluster.{playbook}", *words)
 
 
 @pytest.mark.part("unit-long")
 def test_site_stops_before_the_upgrade_for_an_unlisted_node_that_is_down(tmp_path):
     run = run_unencrypted(tmp_path, OLD, "site")
     assert (run.code, "cluster_remove=old." in run.output) == (2, True)
+    assert run.list_calls()[-1] == ("m1", "swarm_port_probe")
+
+
+@pytest.mark.part("unit-long")
+def test_upgrade_names_the_unreachable_host_that_it_cannot_check(tmp_path):
+    run = run_unencrypted(tmp_path, OLD, "upgrade", workers="dead-1")
+    assert "dead-1 could not be checked" in run.output
     assert run.list_calls()[-1] == ("m1", "swarm_port_probe")
 
 

@@ -60,7 +60,7 @@ def plan(
         shared["tunnel_port"] = next(
             one["number"] for one in planned["ports"] if one["variable"] == port_plan.WIREGUARD
         )
-        planned["failed"] = sorted(failed)
+        planned["failed_hosts"] = sorted(failed)  # the key failed would fail the task
     return {**planned, "complete": not failed, "job": shared}
 
 

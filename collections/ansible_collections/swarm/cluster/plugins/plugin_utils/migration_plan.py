@@ -76,7 +76,8 @@ def describe_obstacle(survey: SwarmSurvey) -> str:
         return ""
     return (
         f"the upgrade from a release before 0.12 is due or unfinished on {', '.join(names) or 'the managers'}"
-        ", so agents cannot be replaced one at a time: run the playbook swarm.cluster.upgrade"
+        ", so agents cannot be replaced one at a time: run the playbook swarm.cluster.upgrade. It needs "
+        f"swarm_agent_feature_level to be unset, or {_release_check.PREVIOUS} at least"
     )
 
 

@@ -124,7 +124,7 @@ def _judge_tunnels(
         for name, why in sorted({**untested, **errors}.items())
         if name in hosts and hosts[name]["node_id"]
     ]
-    missed = sorted({*planned["failed"], *errors}.difference(hosts))
+    missed = sorted({*planned["failed_hosts"], *errors}.difference(hosts))
     if unchecked := _describe_unchecked(planned, hosts, missed):
         found.append(unchecked)
     if blocked:

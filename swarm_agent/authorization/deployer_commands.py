@@ -143,6 +143,7 @@ STACK_OF: dict[type[Any], FindStack] = {
             commands.PauseUpdate,
             commands.RetryService,
             commands.RecoverService,
+            commands.AbandonRun,
             commands.RunJob,
             commands.CreateOneOff,
             commands.RenewOneOff,

@@ -150,7 +150,7 @@ def is_play_or_tasks(text):
 
 def check_document(text):
     if is_play_or_tasks(text):
-        check_tasks(yaml.safe_load(text))
+        check_tasks(yaml.safe_load(re.sub(r"{{ app_\w+ }}", "1", text)))
     elif re.search(r"(?m)^services:", text):
         check_compose(jinja2.Template(text).render() if "{{ " in text else text)
     elif text.startswith("deploy:"):

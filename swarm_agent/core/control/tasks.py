@@ -42,7 +42,8 @@ def make(
     """Create a task without a node, by default with the service's current revision. ``ready``: the node prepares it but does not start it
     yet."""
     chosen = options(service.spec.labels)
-    waits = ready or bool(chosen.depends_on) or chosen.backup_first
+    is_abandoned = service.job is not None and service.job.is_abandoned
+    waits = ready or bool(chosen.depends_on) or chosen.backup_first or is_abandoned
     task = Task(
         id=p.new_id(),
         service_id=service.id,

@@ -127,6 +127,13 @@ class RecoverService(Command, frozen=True):
     dry_run: bool = False
 
 
+class AbandonRun(Command, frozen=True):
+    """Start no further task of a job's current run. ``run``: only if it has this number."""
+
+    service: str
+    run: int | None = None
+
+
 class RunJob(Command, frozen=True):
     """Start another run of a job now. ``force``: despite ``overlap=forbid``."""
 
@@ -563,6 +570,7 @@ AnyCommand = (
     | RecoverService
     | ControlServices
     | RunJob
+    | AbandonRun
     | CreateOneOff
     | RenewOneOff
     | Rebalance

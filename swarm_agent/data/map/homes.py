@@ -191,9 +191,9 @@ def list_members(view: View, services: Iterable[Service]) -> list[Service]:
 
 def list_related(view: View, service: Service) -> Iterator[Service]:
     stack = service.spec.labels.get(STACK_LABEL, "")
-    networks = _get_networks(view, service)
+    networks = get_networks(view, service)
     for other in list_stack(view, stack):
-        if stack or other.id == service.id or not networks.isdisjoint(_get_networks(view, other)):
+        if stack or other.id == service.id or not networks.isdisjoint(get_networks(view, other)):
             yield other
 
 
@@ -201,7 +201,7 @@ def list_stack(view: View, stack: str) -> Iterator[Service]:
     return view.services.by("stack", stack)
 
 
-def _get_networks(view: View, service: Service) -> set[str]:
+def get_networks(view: View, service: Service) -> set[str]:
     revision = view.revisions.get(service.revision_id)
     networks = filter(None, map(view.networks.get, revision.networks if revision else ()))
     return {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_agent.core.api.extensions import CommandHandlers, QuestionHandlers
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.spec.service_control import ControlServices
-from swarm_agent.stacks.api import plans, recovery_writes, stack_rollback, stack_writes
+from swarm_agent.stacks.api import abandon_writes, plans, recovery_writes, stack_rollback, stack_writes
 from swarm_agent.stacks.api.service_control import writes as control_writes
 
 QUESTIONS: QuestionHandlers = {
@@ -13,6 +13,7 @@ QUESTIONS: QuestionHandlers = {
 }
 COMMANDS: CommandHandlers = {
     commands.RecoverService: recovery_writes.recover,
+    commands.AbandonRun: abandon_writes.abandon,
     ControlServices: control_writes.control,
     commands.PlanService: plans.plan,
     commands.ApplyStack: stack_writes.apply,

@@ -25,6 +25,7 @@ from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import Store
+from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import volume_data, volumes
 from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
 from swarm_agent.stacks.deployments.outcome import (
@@ -261,6 +262,8 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         ],
         "Outage": str(update_outage.find_outage(store, service, now or store.now) or ""),
         "MovedVolumes": [f"{one.what}; {one.do}" for one in volumes.find_moves(store, service)],
+        "Awaited": dependencies.is_awaited(store, service),
+        "Undone": [one.text for one in migrations.list_undone(store, service) if one.is_repeated],
         "Job": job,
         "Order": pace.order,
         "Parallelism": pace.parallelism,

@@ -6,6 +6,7 @@ from swarm_agent.core.api.routes import LOGS, REPLACE, STREAM
 from swarm_agent.core.api.routing import ADMIN, DEPLOYER, LEADER, MANAGER, NODE, VIEWER, ManagerModule, route
 from swarm_agent.core.objects.spec import specs
 
+abandon_writes = ManagerModule("stacks.api.abandon_writes")
 compose_inputs = ManagerModule("stacks.api.preparation.inputs")
 content_versions = ManagerModule("stacks.api.content_versions")
 control_progress = ManagerModule("stacks.api.service_control.progress")
@@ -70,6 +71,8 @@ ROUTES = (
           "Remove a stack, except for its volumes", stack_views.StackRemovedView, dry_run=True),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/recover", recovery_writes.parse_recover,
           "Repeat the failed release of a service", stack_views.RecoveredView, query=("plan",)),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/abandon", abandon_writes.parse_abandon,
+          "Start no further task of a job's run", stack_views.AbandonedView, query=("run",)),
     route(LEADER, DEPLOYER, "POST /swarm-agent/plan", plans.parse_plan,
           "Preview a service's creation or update", stack_views.PlanView, takes=specs.ServiceSpec),
 )  # fmt: skip

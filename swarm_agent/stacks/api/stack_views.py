@@ -55,6 +55,19 @@ class RecoveredView(ApiAnswer, frozen=True, kw_only=True):
     recovered: bool
 
 
+class StartedTaskView(ApiAnswer, frozen=True, kw_only=True):
+    id: str = msgspec.field(name="ID")
+    node: str
+
+
+class AbandonedView(ApiAnswer, frozen=True, kw_only=True):
+    """``Abandoned``: no further task of the run starts. ``Started``: its tasks that may still be running."""
+
+    abandoned: bool
+    completed: bool
+    started: list[StartedTaskView]
+
+
 class StepView(ApiAnswer, frozen=True, kw_only=True):
     """What happens to one slot, or on one node: ``create``, ``replace``, ``move``, ``remove``, ``keep`` or ``wait``."""
 
@@ -159,6 +172,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     ``serving``: every slot has completed or has a task, of any revision, that has run for 10 s and is in no crash loop.
     ``stopped``: a client has stopped it, so it wants no tasks and counts as converged.
     ``outage``: the one of ``warnings`` that a waiting client shows at once, because the service is down.
+    ``awaited``: another service waits for it to complete. ``undone``: the restores that have undone its run.
     ``moved_volumes``: warnings about tasks that run on an empty or older copy of a volume."""
 
     name: str
@@ -174,6 +188,8 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     outage: str
     moved_volumes: list[str]
+    awaited: bool
+    undone: list[str]
     job: JobProgressView | None
     tasks: list[TaskFact]
     reason: str

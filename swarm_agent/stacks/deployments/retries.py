@@ -2,7 +2,7 @@
 
 A service is retried if it would stay failed, or wait for minutes, although the cause has been repaired:
 
-1. A job without a schedule has failed: it runs again.
+1. A job without a schedule has failed, or was abandoned and has no task that runs: it runs again.
 2. Its tasks were given up, or wait in a crash loop: they start at once.
 3. Failures have paused its update: the same, and ``orchestrator.update_trial`` resumes the update. This
    excludes a task that has missed its deadline and is still trying to start, because that cause is current.
@@ -17,7 +17,7 @@ from collections.abc import Container
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.orchestrator import jobs, stopping
+from swarm_agent.core.control.orchestrator import abandonment, dependencies, jobs, stopping
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import live
@@ -39,13 +39,21 @@ def mark_retried(view: View, service: Service, now: int) -> Service | None:
     reason, status = classify_service(view, service, now).reason, service.update_status
     marked = replace(service, retried_at=now)
     if service.job is not None:
-        has_failed = reason == StateReason.GIVEN_UP and options(service.spec.labels).schedule is None
+        has_failed = _has_job_failed(view, service, reason) and options(service.spec.labels).schedule is None
         return jobs.again(marked, now) if has_failed else None
     if status is not None and (status.is_retried or reason == StateReason.UPDATE_FAILED):
         if status.awaits_volume or _is_still_starting(view, status):
             return None
         return replace(marked, update_status=replace(status, is_retried=True))
     return marked if reason in (StateReason.GIVEN_UP, StateReason.CRASH_LOOP) else None
+
+
+def _has_job_failed(view: View, service: Service, reason: StateReason) -> bool:
+    """A new run would interrupt the tasks that an abandoned one has left running."""
+    if not abandonment.is_abandoned(service):
+        return reason == StateReason.GIVEN_UP
+    is_active = any(map(abandonment.has_started, view.tasks.by("service", service.id)))
+    return not (is_active or dependencies.completed(view, service))
 
 
 def start_stopped(
@@ -77,12 +85,14 @@ def await_retried(
     """Keep a success pending until the request's retries have ended. ``only_own``: those of its services.
 
     A retry that fails makes the deployment fail only if the service is a part of it, or was started by it.
+    A task that an abandoned run has left running counts as a retry.
     """
     if outcome.state != "succeeded":
         return outcome
     for service in list_services(view, stack):
         is_part = service.spec.name in outcome.services or service.started_at == asked_at
-        if (service.retried_at >= asked_at or service.started_at == asked_at) and (is_part or not only_own):
+        is_retried = service.retried_at >= asked_at or service.started_at == asked_at
+        if (is_retried or abandonment.is_abandoned(service)) and (is_part or not only_own):
             own = judge_revision(view, service, get_revision_number(view, service), now)
             if own.state == "pending" or (own.state == "failed" and is_part):
                 return own._replace(services=tuple(dict.fromkeys((*outcome.services, *own.services))))

@@ -12,7 +12,7 @@ from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import host_name, time_text
 from swarm_agent.core.control import private_ports
 from swarm_agent.core.control.changes import ServiceTransition
-from swarm_agent.core.control.orchestrator import jobs
+from swarm_agent.core.control.orchestrator import abandonment, jobs
 from swarm_agent.core.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.slot_volumes import is_tracked
@@ -134,7 +134,13 @@ async def run(backend: Leader, command: RunJob) -> Response:
 
 
 def check_overlap(store: Store, service: Service) -> None:
-    """Raise if the service is a job whose schedule forbids replacing its active run."""
+    """Raise if the service is a job whose schedule forbids replacing its active run, or if that is abandoned."""
+    tasks = store.tasks.by("service", service.id)
+    if abandonment.is_abandoned(service) and any(map(abandonment.has_started, tasks)):
+        raise FailedPrecondition(
+            f"the {_describe_active_run(store, service)} has outlasted its client's wait, and is still active: "
+            f"wait for it, or stop and replace it with swarmctl run --force {service.spec.name}"
+        )
     schedule = options(service.spec.labels).schedule
     if schedule is None or schedule.overlap != "forbid":
         return

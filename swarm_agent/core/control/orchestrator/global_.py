@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from swarm_agent.core.control.controller import Steps
+from swarm_agent.core.control.orchestrator.abandonment import is_abandoned
 from swarm_agent.core.control.orchestrator.job_timeout import has_timed_out
 from swarm_agent.core.control.orchestrator.slot import given_up, newest
 from swarm_agent.core.control.tasks import aim, draining, live, lost_node, make, stopped
@@ -65,6 +66,8 @@ def _has(service: Service, tasks: list[Task]) -> bool:
     count once the node is back."""
     iteration = service.job.iteration if service.job is not None else 0
     mine = [t for t in tasks if t.iteration == iteration]
+    if is_abandoned(service):  # a restart that was withdrawn needs no successor
+        mine = [t for t in mine if t.desired_state != TaskState.REMOVE]
     if any(live(t) or has_timed_out(t) for t in mine):
         return True
     return bool(mine) and newest(mine).status.state != TaskState.SHUTDOWN and given_up(service, mine)

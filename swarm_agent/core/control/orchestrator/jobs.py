@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.control.controller import Scanned, Steps
-from swarm_agent.core.control.orchestrator import global_, job_timeout
+from swarm_agent.core.control.orchestrator import abandonment, global_, job_timeout
 from swarm_agent.core.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
@@ -90,7 +90,13 @@ def reconcile(p: Transaction, service: Service) -> Steps:
 def _look(p: Transaction, service: Service) -> Run:
     """The cached state of the current run, including the slots that have changed since; new if there is none."""
     iteration = service.job.iteration if service.job is not None else 0
-    stamp = (iteration, service.revision_id, service.spec_version, history_limit(p, service))
+    stamp = (
+        iteration,
+        service.revision_id,
+        service.spec_version,
+        history_limit(p, service),
+        abandonment.is_abandoned(service),
+    )
     known = p.memory.slots.get(service.id)
     if isinstance(known, Run) and known.stamp == stamp:
         return known
@@ -116,7 +122,7 @@ def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> li
     for task in mine if any(t.status.state == TaskState.COMPLETE for t in mine) else ():
         if at_work(task):
             aim(p, task, TaskState.SHUTDOWN)  # it replaced a task that was thought lost, but has completed
-    if any(_to_decide(p, t) for t in mine):
+    if any(_to_decide(p, t) or abandonment.must_withdraw(service, t) for t in mine):
         reconcile_tasks(p, service, slot_key)
     if p.puts != before:
         tasks = p.at(service.id, slot_key)
@@ -146,7 +152,7 @@ def finished(service: Service, tasks: list[Task]) -> bool:
 def again(service: Service, now: int) -> Service:
     """The service with a new run started."""
     job = service.job or JobStatus()
-    begun = msgspec.structs.replace(job, iteration=job.iteration + 1, last_execution=now)
+    begun = msgspec.structs.replace(job, iteration=job.iteration + 1, last_execution=now, is_abandoned=False)
     return msgspec.structs.replace(service, job=begun)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import zlib
 from typing import NamedTuple
 
+from swarm_agent.core.control.orchestrator.abandonment import is_abandoned
 from swarm_agent.core.control.orchestrator.job_timeout import has_timed_out
 from swarm_agent.core.control.tasks import is_ended_by_node
 from swarm_agent.core.objects.causes.codes import Cause
@@ -35,7 +36,7 @@ class PlannedRestart(NamedTuple):
 
 def restart(service: Service, task: Task, tasks: list[Task], now: int) -> PlannedRestart | None:
     """The restart of ``task``, which has ended; ``None`` if there is none. ``tasks``: all tasks of its slot; ``now``: nanoseconds."""
-    if has_timed_out(task) or not _may(service, task, tasks):
+    if has_timed_out(task) or is_abandoned(service) or not _may(service, task, tasks):
         return None
     if not _is_of_this_run(service, task):
         failures = 0  # what changed may have been the reason

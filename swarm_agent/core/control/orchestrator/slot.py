@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.names import names_itself
-from swarm_agent.core.control.orchestrator import dependencies, job_timeout
+from swarm_agent.core.control.orchestrator import abandonment, dependencies, job_timeout
 from swarm_agent.core.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.core.control.orchestrator.recovery import carry_recovery, pass_to_replacement
 from swarm_agent.core.control.orchestrator.restart import (
@@ -152,6 +152,8 @@ def _check(p: Transaction, service: Service, task: Task) -> None:
     elif task.status.state.terminal:
         if not (task.status.state == TaskState.COMPLETE and defaults.is_job(service.spec)):
             _ended(p, service, task)
+    elif abandonment.must_withdraw(service, task):
+        abandonment.withdraw(p, task)
     elif task.node_id:
         _check_node(p, service, task)
     elif task.preset and lost_node(p.view.nodes.get(task.preset)):

@@ -27,7 +27,7 @@ def resume(service: Service, now: int) -> Service:
     """Return the service as it is stored when it is started. A schedule does not make up for missed runs."""
     job, status = service.job, service.update_status
     if job is not None and service.stopped_at:
-        job = replace(job, due=now)
+        job = replace(job, due=now, is_abandoned=False)
     # All slots get the current revision, unless that has found no node.
     if service.stopped_at and is_unfinished(service) and not dependencies.is_unplaceable(service):
         status = None

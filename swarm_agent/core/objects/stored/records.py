@@ -365,6 +365,7 @@ class JobStatus(Part, frozen=True, kw_only=True):
     last_execution: int = 0  # when this iteration started, nanoseconds
     due: int = 0  # scheduled jobs: the last scheduled time that was handled, nanoseconds
     skipped: int = 0  # runs that were skipped because the previous one was still running
+    is_abandoned: bool = False  # no further task of this run may start; level 15
 
 
 class Service(Record, frozen=True, kw_only=True, tag="service"):

@@ -3,7 +3,8 @@
 A migration is a job without a schedule, or a service that another one waits for to complete.
 
 1. It *depends on* the volumes that it writes, and on those of its direct and indirect dependencies.
-2. If it declares no dependency, it may also change any other volume of its stack.
+2. If it declares no dependency, it may also change any other volume of its stack. Without a stack, those are
+   the volumes of the services on its overlay networks.
 3. A restore has undone it if it completed within one of the volume's ``gaps``.
 """
 
@@ -22,7 +23,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
-from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.map import data_map, homes, managed
 
 
 class UndoneMigration(NamedTuple):
@@ -30,7 +31,12 @@ class UndoneMigration(NamedTuple):
     volume: str
     completed_at: int
     data_at: int
-    is_dependent: bool  # the next deployment repeats it
+    is_dependent: bool
+
+    @property
+    def is_repeated(self) -> bool:
+        """Whether declaring it again runs it again."""
+        return self.is_dependent or STACK_LABEL not in self.service.spec.labels
 
     @property
     def command(self) -> str:
@@ -74,9 +80,13 @@ def list_dependent_volumes(view: View, service: Service) -> set[str]:
 def list_changed_volumes(view: View, service: Service) -> set[str]:
     """Apply rules 1 and 2."""
     stack = service.spec.labels.get(STACK_LABEL)
-    if not stack or options(service.spec.labels).depends_on:
+    if options(service.spec.labels).depends_on:
         return list_dependent_volumes(view, service)
-    return _list_written(view, view.services.by("stack", stack))
+    if stack:
+        return _list_written(view, view.services.by("stack", stack))
+    networks = homes.get_networks(view, service)
+    others = (one for one in view.services.all() if networks & homes.get_networks(view, one))
+    return _list_written(view, (service, *others))
 
 
 def _find_completion(view: View, service: Service) -> int:
@@ -84,7 +94,7 @@ def _find_completion(view: View, service: Service) -> int:
     is_job = defaults.is_job(service.spec)
     if service.one_off is not None or options(service.spec.labels).schedule is not None:
         return 0
-    if not dependencies.completed(view, service) or not (is_job or dependencies.is_awaited(view, service)):
+    if not (is_job or dependencies.is_awaited(view, service)) or not dependencies.completed(view, service):
         return 0
     tasks = view.tasks.by("service", service.id)
     return max((ended_at(task) for task in tasks if task.status.state == TaskState.COMPLETE), default=0)

@@ -117,6 +117,7 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/services/x/pause",
         "/swarm-agent/services/x/retry",
         "/swarm-agent/services/x/recover",  # takes plan=1
+        "/swarm-agent/services/x/abandon",
         "/swarm-agent/services/x/runs",
         "/swarm-agent/runs/x/renew",
         "/swarm-agent/runs/x/start",

@@ -12,6 +12,7 @@ class ActionModule(Stepwise, DeclaringAction):
 
     kind = "service"
     wait_s = 600
+    has_jobs = True
 
     def waits(self, arguments):
         return super().waits(arguments) and arguments.get("state", "present") in ("present", "rolled_back") and switch(arguments, "wait", True)

@@ -6,7 +6,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _failed_jobs
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
@@ -129,6 +129,8 @@ def _wait(module: Any, client: Any, body: Json, result: Json) -> list[Json]:
     if found is None:
         raise AssertionError("fetch always returns a response")
     outcome = found["Outcome"]
+    if module.params["state"] != "stopped":
+        log += _failed_jobs.conclude(client, outcome, found["Services"], module.params)
     if outcome["State"] == "pending":
         name = outcome["Service"] or module.params["name"]
         text = f"timed out (wait_timeout) waiting until {name} is {module.params['state']}{log}"

@@ -30,6 +30,7 @@ def collect(
         warn(f"the job's output could not be read: {error}")
         tasks, nodes = (), {}
     own = [task for task in tasks if (task.get("JobIteration") or {}).get("Index", 0) == iteration]
+    own = [task for task in own if task.get("DesiredState") != "remove"] or own  # a withdrawn restart
     shown = [
         {
             "id": task["ID"],

@@ -18,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _conflicts,
     _content_versions,
     _exclusive,
+    _failed_jobs,
     _filled_values,
     _hidden_values,
     _kept_volumes,
@@ -244,10 +245,16 @@ class ServiceModule:
     def retry(self, service_id: str, progress: Json) -> bool:
         """Return whether the unchanged service has failed or was stopped, and is tried again."""
         has_failed = progress["Reason"] in ("given_up", "crash_loop", "update_failed")
-        if not (has_failed or progress["Stopped"]):
+        undone = progress.get("Undone")
+        if not (has_failed or progress["Stopped"] or undone or _failed_jobs.is_unfinished(progress)):
             return False
         path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
-        return bool(self.client.call("POST", path, query)["Recovered"])
+        is_retried = bool(self.client.call("POST", path, query)["Recovered"])
+        if undone and not is_retried:
+            raise Invalid("name", f"{undone[0]}: set force_update to repeat it")
+        for text in undone or ():
+            self.module.warn(f"{text}, so this task repeats it")
+        return is_retried
 
     def replace_credentials(self, service_id: str) -> bool:
         """Return whether the stored registry credentials differed."""
@@ -320,7 +327,8 @@ class ServiceModule:
     def wait(self, resume: Json, result: Json) -> Json:
         """Wait for the change that ``resume`` describes, and fail unless it succeeds."""
         try:
-            verdict, log = self.wait_for_outcome(resume)
+            with _failed_jobs.abandoning(self.client, "/swarm-agent/progress", {"services": resume["id"]}):
+                verdict, log = self.wait_for_outcome(resume)
             service = self.client.get("/services/" + resume["id"])
         except ApiError as error:
             if error.status != 404:
@@ -351,6 +359,7 @@ class ServiceModule:
         progress, log = _change.wait(
             lambda query: fetch(**query), self.params["wait_timeout"], resume.get("log", "")
         )
+        log += _failed_jobs.conclude(self.client, progress["Outcome"], [progress], self.params)
         self.is_upgrading = bool(progress["Outcome"].get("Upgrading"))
         warnings = [*progress["Warnings"], *progress["MovedVolumes"]]
         for warning in warnings if progress["Outcome"]["State"] != "pending" else ():
@@ -540,5 +549,6 @@ def build_argument_spec() -> Json:
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 600},
         resume={"type": "dict"},
+        will_resume={"type": "bool", "default": False},
     )
     return spec

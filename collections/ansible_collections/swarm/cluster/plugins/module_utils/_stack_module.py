@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _conflicts,
     _content_versions,
     _controls,
+    _failed_jobs,
     _missing,
     _stack,
     _succession,
@@ -359,12 +360,14 @@ class StackModule:
         """Wait for the outcome of ``change``, and return the services."""
         if not change:  # a rollback that changes nothing
             return self.services()
-        stack, log = _change.wait(
-            lambda query: self.fetch(dict(query, change=change)),
-            self.params["wait_timeout"],
-            (self.params["resume"] or {}).get("log", ""),
-        )
+        with _failed_jobs.abandoning(self.client, self.path, {"change": change}):
+            stack, log = _change.wait(
+                lambda query: self.fetch(dict(query, change=change)),
+                self.params["wait_timeout"],
+                (self.params["resume"] or {}).get("log", ""),
+            )
         outcome = stack["Outcome"]
+        log += _failed_jobs.conclude(self.client, outcome, _failed_jobs.list_own(stack), self.params)
         if outcome["State"] == "pending":
             own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
             progress = _change.format_progress(
@@ -453,4 +456,5 @@ def build_argument_spec() -> Json:
         absent_retries_interval={"type": "int", "default": 1},
         wait_timeout={"type": "int", "default": 600},
         resume={"type": "dict"},
+        will_resume={"type": "bool", "default": False},
     )

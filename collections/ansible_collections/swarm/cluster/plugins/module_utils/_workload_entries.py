@@ -48,10 +48,18 @@ LISTS = {
 _FIXED: dict[str, Json] = {
     "secret": {"rolling_versions": False, "versions_to_keep": 0},
     "config": {"rolling_versions": False, "versions_to_keep": 0},
-    "service": {"exclusive": True, "wait": False, "resume": None, "revision": None, "force": False},
+    "service": {
+        "exclusive": True,
+        "wait": False,
+        "resume": None,
+        "will_resume": False,
+        "revision": None,
+        "force": False,
+    },
     "stack": {
         "detach": True,
         "resume": None,
+        "will_resume": False,
         "request": None,
         "follow_external": True,
         "deployment": None,

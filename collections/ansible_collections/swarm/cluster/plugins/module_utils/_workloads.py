@@ -205,9 +205,10 @@ class Workloads:
             deadline = state["started"] + entry.params["wait_timeout"]
             seconds = max(0.0, min(deadline, step_end) - time.monotonic())
             options = {"resume": state["pending"].pop(entry.label), "wait_timeout": seconds}
+            options["will_resume"] = step_end < deadline
             run = EntryRun(entry, {**self._connection, **options}, check_mode=False).run()
             self.report.add_warnings(run)
-            if "awaited" in run.result and time.monotonic() < deadline:
+            if "awaited" in run.result and options["will_resume"]:
                 state["pending"][entry.label] = run.result["resume"]
                 self.report.awaited.append(run.result["awaited"])
             elif run.error:

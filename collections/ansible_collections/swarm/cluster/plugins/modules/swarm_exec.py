@@ -99,14 +99,12 @@ EXAMPLES = r"""
     argv: [sh, -c, 'ls "$HOME"']
     expand_argument_vars: false
 
-- name: Migrate the database in a one-off task
+- name: Clear the sessions in a one-off task
   swarm.cluster.swarm_exec:
     task: shop_web
     one_off: true
-    argv: [python, manage.py, migrate]
+    argv: [python, manage.py, clearsessions]
     wait_timeout: 600
-  register: migration
-  changed_when: "'No migrations to apply' not in migration.stdout"
 """
 
 RETURN = r"""

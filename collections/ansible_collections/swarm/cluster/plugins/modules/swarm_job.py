@@ -11,6 +11,7 @@ version_added: 0.1.0
 description:
   - Runs a service with mode C(replicated-job) or C(global-job) again. Create it with M(swarm.cluster.swarm_service).
   - Fails if a task fails and the restart policy does not allow another one, if tasks keep failing, or if another run replaces this one.
+  - After a failure or a timeout, the run starts no further task. A task that is running is not interrupted, and the message names it.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -35,7 +36,7 @@ options:
   force:
     description:
       - Stop and replace an active run of a scheduled job. Otherwise the task fails, unless C(swarm-agent.schedule.overlap) is C(replace).
-      - The active run of a job without a schedule is always replaced, with a warning.
+      - The active run of a job without a schedule is replaced with a warning, unless it has outlasted the wait of an earlier task.
     type: bool
     default: false
     version_added: 0.8.0
@@ -63,14 +64,14 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Migrate the database
+- name: Build the report
   swarm.cluster.swarm_job:
-    name: migrate
-  register: migration
+    name: report
+  register: report
 
 - name: Show its output
   ansible.builtin.debug:
-    var: migration.stdout_lines
+    var: report.stdout_lines
 """
 
 RETURN = r"""
@@ -110,7 +111,7 @@ tasks:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _job_output, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _failed_jobs, _job_output, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
@@ -198,11 +199,14 @@ def run(module):
     if module.check_mode or not module.params["wait"]:
         return {"changed": True}
     job_run = JobRun(client, found[0]["ID"], started["Iteration"])
+    is_removed = False
     try:
         verdict = job_run.wait(module.params["wait_timeout"])
     except ApiError as error:
-        cause = "the run was superseded by the removal of the job" if error.status == 404 else str(error)
-        verdict = _change.Verdict("failed", cause)
+        is_removed = error.status == 404
+        verdict = _change.Verdict("failed", "the run was superseded by the removal of the job" if is_removed else str(error))
+    if verdict.state != "done" and not is_removed:
+        verdict = verdict._replace(text=verdict.text + _failed_jobs.abandon(client, name, job_run.iteration))
     output = {}
     if module.params["output"]:
         output = _job_output.collect(client, job_run.id, job_run.iteration, module.warn, succeeded=verdict.state == "done")

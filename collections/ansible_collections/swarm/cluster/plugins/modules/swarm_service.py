@@ -14,6 +14,7 @@ description:
     With O(exclusive=true), they are reset.
   - A list or mapping replaces the existing one; an empty one clears it. The options under O(placement), O(limits), O(reservations),
     O(restart_config), O(update_config), O(rollback_config) and O(healthcheck) are set individually.
+  - If the task fails or times out, a job starts no further task. A task that is running is not interrupted, and the message names it.
   - If an unchanged service has failed, its failed tasks are retried, or its job runs again. An update that failures have paused is resumed
     once these tasks run.
   - Must run on a manager. Use C(delegate_to) if the play is for other hosts.
@@ -80,6 +81,12 @@ options:
     description:
       - The RV(resume) value of a run that timed out or did not wait, with the same other options. The module then only waits and changes nothing.
     type: dict
+  will_resume:
+    description:
+      - A later run continues the wait with O(resume), so a timeout does not abandon a job. The action plugin sets this while it waits in steps.
+    type: bool
+    default: false
+    version_added: 0.13.0
 seealso:
   - module: swarm.cluster.swarm_service_info
     description: Read the state of a service and its tasks.

@@ -12,6 +12,7 @@ description:
   - Deploys or removes a stack, atomically, and waits until the services that it has changed have converged.
   - Fails if one of them fails, with the cause and the task's last log lines, or if another change supersedes the deployment.
     A run that changes nothing reports on the latest deployment.
+  - If the task fails or times out, a job starts no further task. A task that is running is not interrupted, and the message names it.
   - If an unchanged service has failed, its failed tasks are retried, or its job runs again. An update that failures have paused is resumed
     once these tasks run.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
@@ -241,6 +242,12 @@ options:
     description:
       - The RV(resume) value of a run that timed out or was detached. The module then only waits and changes nothing.
     type: dict
+  will_resume:
+    description:
+      - A later run continues the wait with O(resume), so a timeout does not abandon a job. The action plugin sets this while it waits in steps.
+    type: bool
+    default: false
+    version_added: 0.13.0
 seealso:
   - module: swarm.cluster.swarm_stack_info
     description: List stacks and their deployments.

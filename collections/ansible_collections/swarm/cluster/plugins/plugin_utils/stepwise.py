@@ -13,11 +13,12 @@ from ansible.utils.display import Display
 STEP_S = 10
 
 
-def in_steps(run, timeout, say, clock=time.monotonic, extends=False):
+def in_steps(run, timeout, say, clock=time.monotonic, extends=False, conclude=None):
     """The result of a module that is run again and again until it awaits nothing more, or ``timeout`` seconds are over.
 
     ``run(seconds, before)`` runs it, for so long at most; ``before``: the result of the run before this one, or None. ``say(text)`` is called whenever
     something else is awaited. With ``extends``, a run that ends during an upgrade of data does not count.
+    ``conclude(before)`` runs it once more after a timeout.
     """
     deadline = clock() + timeout
     first, told, done = None, None, None
@@ -29,6 +30,7 @@ def in_steps(run, timeout, say, clock=time.monotonic, extends=False):
         first = first or done
         awaited = done.get("awaited")
         if not awaited or clock() >= deadline:
+            done = conclude(done) if awaited and conclude else done
             # only the first run has changed anything
             kept = ("changed", "changes", "changed_variables", "diff", "files", "warnings", "reset", "rebuilt")
             return {**done, **{key: first[key] for key in kept if key in first}}
@@ -42,6 +44,7 @@ class Stepwise(normal.ActionModule):
     ``resume``, if the module takes it as ``resume`` to go on waiting without changing anything again."""
 
     wait_s = 300  # the module's default for wait_timeout
+    has_jobs = False  # the module abandons them at a timeout, unless it gets will_resume
 
     def waits(self, arguments):
         """Whether the module may wait for long."""
@@ -50,8 +53,10 @@ class Stepwise(normal.ActionModule):
     def _execute_module(self, module_args=None, task_vars=None, wrap_async=False, **more):
         arguments = self._task.args if module_args is None else module_args
 
-        def run(seconds=None, before=None):
+        def run(seconds=None, before=None, is_last=False):
             given = arguments if seconds is None else dict(arguments, wait_timeout=seconds)
+            if self.has_jobs and seconds is not None and not is_last:
+                given["will_resume"] = True
             if before and before.get("resume"):  # what must not be done again
                 given["resume"] = before["resume"]
             return super(Stepwise, self)._execute_module(module_args=given, task_vars=task_vars, wrap_async=wrap_async, **more)
@@ -63,7 +68,8 @@ class Stepwise(normal.ActionModule):
         if wrap_async or not self.waits(arguments):
             return run()
         host = task_vars["inventory_hostname"]
-        return in_steps(run, timeout, lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)), extends="wait_timeout" not in arguments)
+        conclude = (lambda before: run(0, before, is_last=True)) if self.has_jobs else None
+        return in_steps(run, timeout, lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)), extends="wait_timeout" not in arguments, conclude=conclude)
 
 
 def switch(arguments, name, default):

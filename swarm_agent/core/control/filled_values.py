@@ -12,7 +12,7 @@ from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.core.objects.labels import readiness
 from swarm_agent.core.objects.labels.options import LOGS, ROUTE_ERRORS, START_TIMEOUT
 from swarm_agent.core.objects.labels.recommended import is_recommended
-from swarm_agent.core.objects.spec.specs import DefaultedValues, ServiceSpec, UpdateConfig
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, DefaultedValues, ServiceSpec, UpdateConfig
 
 LABELS = {
     AFFINITY: "require",
@@ -40,6 +40,21 @@ def select_present(values: DefaultedValues, spec: ServiceSpec) -> DefaultedValue
         update_order=values.update_order and update == START_FIRST,
         rollback_order=values.rollback_order and rollback == START_FIRST,
     )
+
+
+def record_defaults(spec: ServiceSpec) -> ServiceSpec:
+    """Give a spec of 0.9 its record: each value that was a default then counts as one.
+
+    The record is no part of a revision, so no task changes. The conversion stores it. Under a leader of
+    the previous release, other managers need it too, so it moves to the migrations when that support ends.
+    """
+    if spec.defaulted is not None or not is_recommended(spec):
+        return spec
+    labels = tuple(one for one in LABELS if one != START_TIMEOUT or STACK_LABEL in spec.labels)
+    has_order = may_start_first(spec)
+    possible = DefaultedValues(labels=labels, update_order=has_order, rollback_order=has_order)
+    found = select_present(possible, spec)
+    return spec if found == _NOTHING else replace(spec, defaulted=found)
 
 
 def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:

@@ -7,14 +7,10 @@ import base64
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.core.control import filled_values
-from swarm_agent.core.control.scheduler.start_order import may_start_first
+from swarm_agent.core.control.filled_values import record_defaults
 from swarm_agent.core.control.service_logins import get_registry
 from swarm_agent.core.objects.errors import UNDECODABLE, InvalidSpec
-from swarm_agent.core.objects.labels.options import START_TIMEOUT
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.registries import registry_of, scope_of
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, DefaultedValues, ServiceSpec
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.deployment_records import DeployedService
@@ -76,17 +72,3 @@ def convert_stack_specs(_view: View, stack: Stack, _now: int) -> Stack:
 
 def _convert_deployed(state: DeployedService) -> DeployedService:
     return replace(state, spec=record_defaults(state.spec))
-
-
-def record_defaults(spec: ServiceSpec) -> ServiceSpec:
-    """Give a spec from below feature level 12 its record: each value that was a default then counts as one.
-
-    The record is no part of a revision, so no task changes.
-    """
-    if spec.defaulted is not None or not is_recommended(spec):
-        return spec
-    labels = tuple(one for one in filled_values.LABELS if one != START_TIMEOUT or STACK_LABEL in spec.labels)
-    has_order = may_start_first(spec)
-    possible = DefaultedValues(labels=labels, update_order=has_order, rollback_order=has_order)
-    found = filled_values.select_present(possible, spec)
-    return spec if found == DefaultedValues() else replace(spec, defaulted=found)

@@ -11,6 +11,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.control import filled_values
 from swarm_agent.core.http.server import Request, Response, json_response
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import DEFAULTS, RECOMMENDED_DEFAULTS, options, swarm_label
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
@@ -46,6 +47,8 @@ async def complete_service(backend: Reader, request: Request) -> Response:
         check_spec(spec)
     await backend.staleness()  # waits for recent writes
     stored = find_stored(backend.store, spec)
+    if stored is not None and not features.is_upgraded(backend.store.feature_level):
+        stored = filled_values.record_defaults(stored)  # a leader of the previous release converts no row
     cluster = backend.store.cluster
     of_swarm = swarm_label(cluster.spec.labels if cluster else None, RECOMMENDED_DEFAULTS)
     if is_recommended(spec) if DEFAULTS in spec.labels else of_swarm:

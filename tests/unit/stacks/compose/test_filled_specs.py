@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control import filled_values
+from swarm_agent.core.control.filled_values import record_defaults
 from swarm_agent.core.control.scheduler.start_order import get_stated_order
-from swarm_agent.core.migrations.rows import record_defaults
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.kept_volumes import AFFINITY, UNREAD_IMAGE, set_mounts
 from swarm_agent.core.objects.labels.options import DEFAULTS, LOGS, START_TIMEOUT

@@ -53,7 +53,7 @@ def _list_warnings(swarm: Json, stated: bool | None, *, is_pinned: bool, checks_
     if state == "off":
         yield f"{plain}, because the swarm has opted out. Set {VARIABLE} to true, or to false to confirm that"
     elif is_pinned:
-        yield f"{plain}: encryption waits for feature level {DEFAULT_LEVEL}, so until you remove {PIN}"
+        yield f"{plain}: encryption waits for feature level {DEFAULT_LEVEL}, which {PIN} holds back"
     elif state == "pending" and not checks_nodes:
         yield f"{plain} yet: {swarm['reason']}"
 

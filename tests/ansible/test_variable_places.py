@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
+from ansible.template import trust_as_template
 from ansible_collections.swarm.cluster.plugins.modules import swarm_installed_info
+from ansible_collections.swarm.cluster.plugins.plugin_utils.playbook_settings import list_dependent
 
 from tests.ansible.fake_hosts import run_playbook, write_members
 from tests.ansible.test_playbooks import ROOT
@@ -124,40 +126,43 @@ def test_undefined_name_in_any_option_is_refused(repository, place):
 
 
 @pytest.mark.parametrize("place", keep_first_quick(BESIDE_PLAYBOOK))
-def test_every_unused_variable_beside_the_playbook_is_named(repository, place):
-    repository.define(place, dict.fromkeys(SETTINGS | ALL_OPTIONS, "hunter2"))
+def test_setting_or_login_beside_the_playbook_stops_a_run_without_the_plugin(repository, place):
+    names = SETTINGS | {"ansible_user"}
+    repository.define(place, dict.fromkeys(names | ALL_OPTIONS | {"unrelated"}, "hunter2"))
     run = repository.run("--tags=workloads", line="")
-    named = re.search(r"so the values of (.*?) are not used", run.output)[1]
-    assert set(named.split(", ")) == SETTINGS | OPTIONS["site"]
-    assert LINE in run.output
-    assert "hunter2" not in run.output
+    assert set(re.search(r"they affect (.*?)\. ", run.output)[1].split(", ")) == names | OPTIONS["site"]
+    assert (run.code, run.calls, LINE in run.output, "hunter2" in run.output) == (2, [], True, False)
+
+
+@pytest.mark.parametrize(
+    ("inventory", "beside", "is_dependent"),
+    [
+        ({"swarm_acme_email": "a"}, {"swarm_acme_email": "a", "unrelated": 1, "swarm_mine": 1}, False),
+        ({"swarm_acme_email": "a"}, {"swarm_acme_email": "b"}, True),
+        ({"swarm_acme_email": "{{ email }}", "email": "{{ user }}@a"}, {"user": "b"}, True),
+        ({"ansible_user": "{{ user | default('root') }}"}, {"user": "b"}, True),
+        ({"swarm_acme_email": "{{ lookup('template', 'a.j2') }}"}, {"user": "b"}, True),
+        ({"swarm_acme_email": "{{ lookup('template', 'a.j2') }}"}, {"playbook_dir": "b"}, False),
+    ],
+)
+def test_only_variables_that_can_reach_a_setting_count(inventory, beside, is_dependent):
+    inventory = {name: trust_as_template(value) for name, value in inventory.items()}
+    assert any(list_dependent(inventory, inventory | beside, {"swarm_acme_email"})) == is_dependent
 
 
 @LONG
-def test_only_values_that_would_change_a_setting_are_named(repository):
-    same = {"swarm_defaults": "recommended", "swarm_allowed_variables": ["swarm_mine"]}
-    repository.define("group_vars/all.yml", {**same, "swarm_acme_email": "{{ email }}", "email": "a"})
-    repository.define("host", {"swarm_subnet_size": 24})
-    repository.define("import", {"swarm_keep_images": True, "swarm_kep_images": True, "swarm_services": None})
-    others = {"swarm_subnet_size": 25, "swarm_keep_images": False, "swarm_mine": 1, "unrelated": 1}
-    others |= {"swarm_domain": "a", "swarm_agent_log_level": "info", "swarm_prune_workloads": False}
-    others |= {"cluster_backup": "file", "swarm_node_availability": "{{ 'active' }}"}
-    repository.define("group_vars/managers.yml", {"swarm_node_availability": "active"})
-    repository.define("shop/group_vars/all.yml", {**same, **others, "email": "b"})
-    repository.define("shop/group_vars/production.yml", {"swarm_encrypt_networks": True})
-    output = repository.run("--tags=workloads", line="").output
-    assert "so the values of email are not used" in output
+def test_import_variables_and_null_lists_cause_warnings(repository):
+    repository.define("import", {"swarm_kep_images": True, "swarm_services": None})
+    output = repository.run("--tags=workloads").output
     assert "swarm_kep_images is not a setting" in output
     assert "swarm_services is null" in output
 
 
 @LONG
-def test_locked_vault_beside_the_playbook_only_causes_a_warning(repository):
-    repository.inventory = "[managers]\nok-1"
+def test_locked_vault_beside_the_playbook_stops_the_run(repository):
     repository.write("shop/group_vars/all/vault", {"swarm_defaults": "recommended"}, b"other")
     run = repository.run("--tags=workloads", line="")
-    assert "needs a Vault password" in run.output
-    assert run.code == 0
+    assert (run.code, run.calls, "needs a Vault password" in run.output) == (2, [], True)
 
 
 @LONG
@@ -204,18 +209,6 @@ def test_variables_of_two_projects_are_not_mixed(repository):
 
 
 @LONG
-@pytest.mark.parametrize("host", ["blank", "member"])
-def test_unused_variables_stop_only_a_new_swarm(repository, host):
-    repository.inventory = f"[managers]\n{host}"
-    write_members(repository.folder, [build_node("member", "manager")], swarm_installed_info=INSTALLED)
-    repository.define("shop/group_vars/all.yml", {"swarm_defaults": "recommended"})
-    run = repository.run(line="")
-    assert LINE in run.output
-    assert (run.code, "no swarm was created" in run.output) == ((2, True) if host == "blank" else (0, False))
-    assert all(module.endswith("_info") for _host, module in run.list_calls())
-
-
-@LONG
 @pytest.mark.parametrize(
     ("value", "code"), [("ansible_eth1.ipv4.address", 0), ("ansible_facts.eth2.ipv4.address", 2)]
 )
@@ -243,79 +236,43 @@ def test_release_with_facts_in_a_template_survives_dead_hosts(repository, manage
     assert run.code == 0
 
 
-@LONG
-def test_unused_variables_stop_a_new_swarm_also_with_a_limit(repository):
-    repository.inventory = "[managers]\nblank-[1:2]"
-    repository.write("results.json", {"swarm_info": {"state": "absent"}, "swarm_installed_info": INSTALLED})
-    repository.define("shop/group_vars/all.yml", {"swarm_encrypt_networks": True})
-    repository.define("group_vars/all.yml", {"swarm_agent_probe_ports": False})
-    run = repository.run("--limit=blank-1", "--tags=membership", line="")
-    assert (run.code, "no swarm was created" in run.output) == (2, True)
-    assert ("blank-1", "swarm_member") not in run.list_calls()
-
-
-def run_without_variables(repository, *words, **unread):
-    """Run on a member whose agent logs at the level debug, and return the run and each module's arguments."""
-    installed = {"host": INSTALLED["host"] | {"config": 'log_level = "debug"\nedited = 1'}}
-    recorded = {"record arguments": ["swarm_drift_info", "swarm_workloads", "swarm_identity"]}
-    write_members(
-        repository.folder, [build_node("m1", "manager")], swarm_installed_info=installed, **recorded
-    )
+def write_member(repository, recorded):
+    """Make m1 a member whose record of the settings beside the playbook has these names."""
     repository.inventory = "[managers]\nm1"
-    repository.define("shop/group_vars/all.yml", unread)
-    run = repository.run(*words, line="")
-    assert run.code == 0
-    return run, {what: arguments for _host, what, arguments in run.calls}
+    results = {"record arguments": ["swarm_drift_info"], "swarm_host_info": {"playbook_settings": recorded}}
+    write_members(repository.folder, [build_node("m1", "manager")], swarm_installed_info=INSTALLED, **results)
 
 
 @pytest.mark.parametrize(
-    ("stated", "level"), [({}, "debug"), pytest.param({"swarm_keep_settings": False}, "info", marks=LONG)]
+    "words",
+    keep_first_quick(["site", "site --tags=workloads", "upgrade", "readdress", "scale"]),
 )
-def test_run_without_the_variables_keeps_the_settings_of_hosts(repository, stated, level):
-    repository.define("group_vars/all.yml", stated)
-    run, sent = run_without_variables(repository, swarm_agent_log_level="debug")
-    (config,) = (one for one in sent["swarm_drift_info"]["files"] if one["path"].endswith("agent.toml"))
-    assert f'log_level = "{level}"' in config["content"]
-    assert "were not read: swarm_agent_log_level." in run.output
-    assert ("kept the settings that the inventory does not define: m1." in run.output) == (not stated)
+def test_run_from_another_directory_resets_nothing(repository, words):
+    write_member(repository, ["swarm_agent_log_level"])
+    repository.define("shop/group_vars/all.yml", {"swarm_agent_log_level": "debug"})
+    playbook, *options = words.split()
+    run = repository.run(*options, playbook=f"swarm.cluster.{playbook}", line="")
+    assert "an earlier run took swarm_agent_log_level from" in run.output
+    assert (run.code, run.list_calls()[-1]) == (2, ("m1", "swarm_host_info"))
 
 
+@LONG
 @pytest.mark.parametrize(
-    ("unread", "prunes"),
+    ("place", "variables", "record"),
     [
-        ({"greeting": "hello"}, False),
-        pytest.param({"swarm_networks": [{"name": "shop"}]}, False, marks=LONG),
-        pytest.param({"swarm_agent_log_level": "debug", "unrelated": 1}, True, marks=LONG),
+        ("shop/group_vars/all.yml", {"swarm_agent_timing": "wan", "ansible_port": 2}, ["swarm_agent_timing"]),
+        ("shop/group_vars/all.yml", {"unrelated": 1}, []),
+        ("extra", {"swarm_keep_settings": False}, []),
+        ("group_vars/all.yml", {"swarm_keep_settings": True}, ["swarm_agent_log_level"]),
     ],
 )
-def test_nothing_is_pruned_if_a_variable_about_workloads_is_unread(repository, unread, prunes):
-    repository.write("shop/page.j2", "{{ greeting | default('') }}")
-    configs = [{"name": "page", "data": "{{ lookup('template', 'page.j2') }}"}]
-    repository.define("group_vars/all.yml", {"swarm_configs": configs, "swarm_prune_workloads": True})
-    run, sent = run_without_variables(repository, "--tags=workloads", **unread)
-    assert (sent["swarm_workloads"]["prune"], "No workloads were pruned" in run.output) == (
-        prunes,
-        not prunes,
-    )
-
-
-@LONG
-@pytest.mark.parametrize(
-    ("unread", "owner"), [({"other": 1}, "shop"), ({"swarm_workloads_owner": "b"}, None)]
-)
-def test_identities_are_suspended_only_if_their_variables_are_read(repository, unread, owner):
-    repository.define("group_vars/all.yml", {"swarm_identities": None, "swarm_workloads_owner": "shop"})
-    sent = run_without_variables(repository, "--tags=membership", **unread)[1]["swarm_identity"]
-    assert (sent["identities"], sent.get("owner")) == ({}, owner)
-
-
-@LONG
-def test_summary_names_new_hosts_that_got_defaults(repository):
-    repository.inventory = "[managers]\nm1\n[workers]\nblank"
-    write_members(repository.folder, [build_node("m1", "manager")], swarm_installed_info=INSTALLED)
-    repository.define("shop/group_vars/all.yml", {"swarm_agent_log_level": "debug"})
-    run = repository.run("--tags=smoke_test", line="")
-    assert "These new hosts got the default settings instead: blank." in run.output
+def test_hosts_record_the_settings_beside_the_playbook(repository, place, variables, record):
+    write_member(repository, ["swarm_agent_log_level"])
+    repository.define(place, variables)
+    run = repository.run()
+    (files,) = (sent["files"] for _host, what, sent in run.calls if what == "swarm_drift_info")
+    (file,) = (one for one in files if one["path"].endswith("playbook-settings"))
+    assert (run.code, file["content"].split(), file["state"]) == (0, record, "file" if record else "absent")
 
 
 @LONG

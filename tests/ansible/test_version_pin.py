@@ -59,7 +59,7 @@ def test_pin_that_the_run_cannot_read_stops_it(tmp_path):
     (tmp_path / "shop/group_vars/all.yml").write_text("swarm_agent_version: 0.1.0")
     (tmp_path / "shop/site.yml").write_text("- import_playbook: swarm.cluster.site")
     run = run_playbook(tmp_path, "[managers]\ndead-1", "shop/site.yml")
-    assert (run.code, run.calls, "cannot check swarm_agent_version" in run.output) == (2, [], True)
+    assert (run.code, run.calls, "they affect swarm_agent_version" in run.output) == (2, [], True)
 
 
 @LONG

@@ -102,7 +102,7 @@ def check_stage(shop, lab, stage):
 def test_hosts_get_what_the_repository_declares(tmp_path, lab):
     shop = Shop(tmp_path / "shop", lab)
     output, changed = shop.run("staging", code=2)
-    assert "no swarm was created" in output
+    assert "Ansible does not give the group_vars" in output
     assert not changed
     assert not lab.ssh(1, "ls -d /etc/swarm-agent /opt/swarm-agent 2>/dev/null || true")
 
@@ -124,10 +124,10 @@ def test_hosts_get_what_the_repository_declares(tmp_path, lab):
     late.write_text('swarm_backup_targets: "{{ vault_targest }}"')
     assert "'vault_targest' is undefined" in shop.run("staging", code=2)[0]
 
-    # Without the line, a running swarm only gets a warning, also in a run that has work.
+    # Without the line, a running swarm is left unchanged too.
     late.write_text("swarm_node_availability: drain")
     shop.configure("")
-    output, changed = shop.run("staging", "--skip-tags=apps", "--extra-vars=swarm_agent_log_level=debug")
+    output, changed = shop.run("staging", "--extra-vars=swarm_agent_log_level=debug", code=2)
     assert line in output
-    assert changed
-    assert shop.swarm.nodes(1)[lab.name(1)]["Spec"]["Availability"] == "active"
+    assert not changed
+    assert "swarm_advertise_addr" in lab.ssh(1, "cat /etc/swarm-agent/playbook-settings").split()

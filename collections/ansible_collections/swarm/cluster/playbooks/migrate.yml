@@ -37,6 +37,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Check that the run has the variables of earlier runs
+      swarm.cluster.swarm_inventory:
+        stage: inspected
+      run_once: true
+
     - name: Compare the swarm's encryption with the inventory
       ansible.builtin.import_tasks: tasks/plan_encryption.yml
 

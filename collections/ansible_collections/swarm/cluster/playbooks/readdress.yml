@@ -41,6 +41,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Check that the run has the variables of earlier runs
+      swarm.cluster.swarm_inventory:
+        stage: inspected
+      run_once: true
+
     - name: Fail if the host is not in a swarm
       ansible.builtin.fail:
         msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run swarm.cluster.site first"

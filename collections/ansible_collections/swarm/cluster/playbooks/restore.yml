@@ -127,6 +127,10 @@
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
+
+    - name: Check that the run has the variables of earlier runs
+      swarm.cluster.swarm_inventory:
+        stage: inspected
   roles:
     - role: pipelining
     - role: swarm.cluster.swarm_engine

@@ -36,6 +36,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Check that the run has the variables of earlier runs
+      swarm.cluster.swarm_inventory:
+        stage: inspected
+      run_once: true
+
     - name: Check the pin of the feature level
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent

@@ -15,10 +15,3 @@
         playbook: "{{ cluster_checked_playbook }}"
       run_once: true
       register: cluster_variable_check
-
-    - name: Keep the hosts' settings if the run lacks variables beside the playbook
-      ansible.builtin.add_host:
-        name: "{{ item }}"
-        swarm_keep_settings: true
-      loop: "{{ cluster_variable_check.keeping_hosts | default([]) }}"
-      changed_when: false

@@ -12,6 +12,12 @@
     name: swarm.cluster.swarm_agent
     tasks_from: inspect.yml
 
+- name: Check that the run has the variables of earlier runs
+  tags: [always]
+  swarm.cluster.swarm_inventory:
+    stage: inspected
+  run_once: true
+
 - name: Get the swarm's nodes
   tags: [always]
   ansible.builtin.import_role:
@@ -52,12 +58,6 @@
   ansible.builtin.import_role:
     name: swarm.cluster.swarm_agent
     tasks_from: firewall.yml
-
-- name: Check that a new swarm gets all its settings
-  tags: [always]
-  swarm.cluster.swarm_inventory:
-    stage: inspected
-  run_once: true
 
 - name: Check the agent's variables and source
   tags: [always]

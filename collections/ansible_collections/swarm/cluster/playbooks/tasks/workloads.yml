@@ -1,4 +1,9 @@
 ---
+- name: Check that the run has the variables of earlier runs
+  swarm.cluster.swarm_inventory:
+    stage: inspected
+  run_once: true
+
 - name: Choose the manager that applies the lists
   swarm.cluster.swarm_deployer:
   run_once: true

@@ -20,7 +20,6 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils._encryption import DEFAULT_LEVEL
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
 from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import DecidingAction, Json, SiteRun
-from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import format_advice
 
 VARIABLE = "swarm_encrypt_networks"
 PIN = "swarm_agent_feature_level"
@@ -87,8 +86,4 @@ class ActionModule(DecidingAction):
                 f"{VARIABLE} must be true or false, and {PIN} a number: {error}"
             ) from error
         planned = plan(swarm, run.playbook, stated=stated, is_pinned=is_pinned)
-        if planned["checks_nodes"] and VARIABLE in run.get("cluster_variable_check", {}).get("unread", ()):
-            raise AnsibleActionFail(
-                f"the swarm would begin to encrypt, but this run cannot read {VARIABLE}. {format_advice()}"
-            )
         return {**planned, "manager": manager}

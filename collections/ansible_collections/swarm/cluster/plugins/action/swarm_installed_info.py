@@ -21,9 +21,8 @@ class ActionModule(ActionBase):
         name, host = variables["inventory_hostname"], result.pop("host")
         # Unlike the task's variables, hostvars lack the roles' defaults.
         declared = {*variables["hostvars"][name], *self._task.args.get("ignore", ())}
-        is_requested = name not in variables.get("cluster_variable_check", {}).get("keeping_hosts", ())
         try:
-            derived = installed_settings.derive(host, declared, is_requested=is_requested)
+            derived = installed_settings.derive(host, declared)
             return private_results.hide_if_secret({**result, **derived})
         except ValueError as error:
             raise AnsibleActionFail(

@@ -257,7 +257,7 @@ class ActionModule(ActionBase):
                 "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
                 "compare_managers": {"type": "bool", "default": False},
-                "stage": {"type": "str", "choices": ["gathered", "inspected", "creating"]},
+                "stage": {"type": "str", "choices": ["gathered", "inspected"]},
                 "nodes": {"type": "list", "elements": "dict", "default": []},
                 "remove": {"type": "list", "elements": "str"},
             }
@@ -280,7 +280,7 @@ class ActionModule(ActionBase):
         groups, hostvars = node_states.omit_hosts(task_vars["groups"], used_names, leaving), task_vars["hostvars"]
         check = VariableCheck(self._templar, self._loader, task_vars, self._task.get_play(), used_names)
         if stage := arguments["stage"]:
-            found = check.check_gathered() if stage == "gathered" else check.check_inspected(is_new=stage == "creating")
+            found = check.check_gathered() if stage == "gathered" else check.check_inspected()
             if found:
                 result.update(failed=True, msg="; ".join(found))
             return result
@@ -367,6 +367,8 @@ class ActionModule(ActionBase):
         except AnsibleError as error:
             return {"problems": ["invalid inventory: " + error.message]}
         checked = VariableCheck(self._templar, self._loader, task_vars, self._task.get_play(), names).check_offline(playbook)
+        if checked.get("lacks_files"):  # they may resolve the other problems
+            return checked
         found = found or node_states.list_problems(names, groups, leaving) or checked["problems"]
         groups = node_states.omit_hosts(groups, names, leaving)
         if not found and playbook in shared_variables.PLAYBOOKS:

@@ -64,7 +64,6 @@ class RunSummary:
         lines = [
             *site_summary.describe_changes(changes, is_check=run.is_check, has_failed=bool(failed)),
             site_summary.describe_nodes(self.nodes),
-            *self._describe_unread(),
             site_summary.describe_removal(() if run.is_check else removed),
             site_summary.describe_failure(failed) or self._describe_outlook(),
         ]
@@ -75,18 +74,6 @@ class RunSummary:
         removed = self._run.get("cluster_unlisted", {}).get("removed", ())
         nodes = self._run.get("cluster_found", {}).get("nodes", ()) if removed else ()
         return [node["Description"]["Hostname"] for node in nodes if node["ID"] in removed]
-
-    def _describe_unread(self) -> list[str]:
-        check = self._run.get("cluster_variable_check", {})
-        hosts = self._hosts if self._scope == "hosts" else {}
-        facts = {host: run_facts.get_facts(own) for host, own in hosts.items()}
-        new = [host for host, one in facts.items() if one and port_plan.is_new(dict(one))]
-        return site_summary.describe_unread(
-            check.get("unread", ()),
-            kept=[host for host, own in hosts.items() if "swarm_agent_installed" in own and host not in new],
-            new=new,
-            skips_pruning=bool(check.get("lacks_workloads")),
-        )
 
     def _describe_outlook(self) -> str:
         run = self._run

@@ -493,6 +493,7 @@ def main():
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),
         "stored": read_stored_membership(),
         "ssh_accounts": list_ssh_accounts(),
+        "playbook_settings": read_text("/etc/swarm-agent/playbook-settings").split(),
         "time": time.time(),
     }
     running, level = (units[UNITS[0]]["process"] or {}).get("version", ""), facts["swarm"].get("encryption", {}).get("level")

@@ -49,10 +49,10 @@ options:
   stage:
     description:
       - Only finish what the task with O(playbook) has left open.
-      - V(gathered) evaluates the settings that need facts. V(inspected) refuses unused variables beside the user's playbook if the
-        hosts have no swarm, and V(creating) in any case.
+      - V(gathered) evaluates the settings that need facts. V(inspected) refuses a run that lacks the variables which
+        an earlier run found beside the user's playbook.
     type: str
-    choices: [gathered, inspected, creating]
+    choices: [gathered, inspected]
     version_added: 0.11.0
   remove:
     description:

@@ -4,7 +4,6 @@
 1. A variable that the inventory defines is not derived, and neither is one that it supersedes.
 2. Variables that name files on the controller cannot be derived. The host's copies are kept instead.
 3. A setting in agent.toml that no variable can express is an error, because the role would remove it.
-   It is removed as usual if the user has not asked for the settings to be kept.
 """
 
 from __future__ import annotations
@@ -60,11 +59,11 @@ _SUPERSEDED_BY = {
 _ADDRESSES = ("swarm_advertise_addr", "swarm_data_path_addr")
 
 
-def derive(host: Json, declared: set[str], *, is_requested: bool = True) -> Json:
+def derive(host: Json, declared: set[str]) -> Json:
     """Return the result of ``swarm_installed_info``. Raises ValueError if a setting would be lost."""
     record = _parse(json.loads, host["engine_record"], "/etc/swarm-agent/engine-before.json")
     variables = {
-        **_derive_agent(host, is_requested),
+        **_derive_agent(host),
         **_derive_engine(host, record),
         **_derive_repository(host),
     }
@@ -100,7 +99,7 @@ def _read_config(host: Json) -> Json:
     return {key: value for line, (key, value) in _UNIT_KEYS.items() if line in host["unit"]} | config
 
 
-def _derive_agent(host: Json, is_requested: bool) -> Json:
+def _derive_agent(host: Json) -> Json:
     config = _read_config(host)
     if not config:
         return {}
@@ -109,7 +108,7 @@ def _derive_agent(host: Json, is_requested: bool) -> Json:
     if socket == "own" and config.get("task_socket") == "engine" and not config.get("guest"):
         del config["task_socket"]  # it follows from swarm_agent_socket
     unknown = [key for key, value in config.items() if key not in VARIABLES and _FIXED.get(key) != value]
-    if unknown and is_requested:
+    if unknown:
         raise ValueError(f"/etc/swarm-agent/agent.toml sets {', '.join(unknown)}, which no variable can set")
     if config.get("engine_socket") in ("/var/run/docker.sock", "/run/docker-engine.sock"):
         del config["engine_socket"]  # it follows from swarm_agent_socket

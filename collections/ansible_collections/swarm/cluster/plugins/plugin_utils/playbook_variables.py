@@ -6,6 +6,7 @@
 2. A command that names only the collection's playbooks must have the same settings as ``site.yml``. It uses
    Ansible's setting ``playbook_dir``, or else applies rule 1 to the project's playbooks.
 3. The variables apply only if the user has enabled the vars plugin, because they may be stale.
+   Otherwise ``playbook_settings`` stops the run.
 """
 
 from __future__ import annotations

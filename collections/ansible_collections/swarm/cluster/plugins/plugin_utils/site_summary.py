@@ -106,21 +106,6 @@ def _list_states(node: Mapping[str, Any]) -> Iterator[str]:
         yield state
 
 
-def describe_unread(
-    names: Sequence[str], *, kept: Sequence[str], new: Sequence[str], skips_pruning: bool
-) -> list[str]:
-    """Describe what a run did in place of the variables that it lacks. ``kept``, ``new``: hosts."""
-    if not names:
-        return []
-    lines = [
-        f"Variables beside your playbook were not read: {', '.join(names)}. See the warning above.",
-        kept and f"These hosts kept the settings that the inventory does not define: {', '.join(kept)}.",
-        new and f"These new hosts got the default settings instead: {', '.join(new)}.",
-        skips_pruning and "No workloads were pruned.",
-    ]
-    return [line for line in lines if isinstance(line, str)]
-
-
 def describe_removal(hosts: Sequence[str]) -> str:
     if not hosts:
         return ""

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Report the settings that a run would ignore, as soon as that is known.
 
-1. Before any connection: undefined names, unused files beside the user's playbook, and the pinned
-   version. The result is registered as ``cluster_variable_check``. With such files,
-   hosts keep their settings.
+1. Before any connection: the files beside the user's playbook, undefined names, and the pinned version.
+   The result is registered as ``cluster_variable_check``.
 2. After Ansible has gathered facts, if a setting needs them: the names that are still undefined.
-3. After the hosts' inspection: the unused files again, which stop the creation of a swarm.
+3. After the hosts' inspection: the settings that an earlier run took from files which this one lacks.
 """
 
 from __future__ import annotations
@@ -16,12 +15,14 @@ from typing import Any
 
 from ansible import constants
 from ansible.errors import AnsibleError
+from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.template import Templar
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import compute_version, find_source
 from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     inventory_groups,
     node_states,
+    playbook_settings,
     playbook_variables,
     run_facts,
     variable_references,
@@ -29,7 +30,6 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     workload_variables,
 )
 from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import GroupNames, Variables
-from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import Unread, UnreadSearch
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import UndefinedReference
 
 RESULT = "cluster_variable_check"
@@ -50,41 +50,44 @@ class VariableCheck:
 
     def check_offline(self, playbook: str) -> dict[str, Any]:
         """Return the task's result, with ``problems`` and ``warnings``."""
+        try:
+            from_playbook = self._find_playbook_settings(playbook)
+        except AnsibleError as error:
+            return {"problems": [error.message], "warnings": [], "lacks_files": True}
         roles = variable_references.select_roles(playbook, self._variables, self._play.tags)
         settings = self._list_settings(playbook, roles)
         undefined = self._find_undefined(settings)
         errors = {one: hosts for one, hosts in undefined.items() if not (one.may_be_fact and roles)}
-        # The unused files may be those that name the groups.
-        hosts = self._hosts or self._variables["ansible_play_hosts"]
-        hostvars = self._variables["hostvars"]
-        unread = UnreadSearch(self._templar, self._loader, hostvars, playbook, self._overrides).find(hosts)
-        warnings = [*unread.unreadable, *unread.messages, *self._warn_of_import_variables()]
-        may_create = playbook != "restore" and playbook_variables.list_given_playbooks()
+        warnings = list(self._warn_of_import_variables())
         if not undefined:
             warnings += _warn_of_values(settings)
         return {
-            "problems": _describe(errors) or self._check_version(playbook, unread),
+            "problems": _describe(errors) or self._check_version(playbook),
             "warnings": warnings,
             "playbook": playbook,
             "roles": sorted(roles),
             "needs_facts": bool(undefined),
-            "unused": unread.messages if may_create else [],
-            "unread": sorted(unread.names) or (["an unreadable file"] if unread.has_any else []),
-            "lacks_workloads": unread.has_workloads,
-            "lacks_identities": unread.has_identities,
-            "keeping_hosts": self._list_undecided(hosts) if unread.has_any else [],
+            "from_playbook": sorted(from_playbook & variable_references.load_role_options().keys()),
         }
 
-    def _check_version(self, playbook: str, unread: Unread) -> list[str]:
+    def _find_playbook_settings(self, playbook: str) -> set[str]:
+        """Also of hosts outside ``--limit``, to which tasks are delegated. The files may name the groups."""
+        hosts = self._members or self._variables["ansible_play_hosts"]
+        options = {
+            *variable_references.load_role_options(),
+            *variable_references.load_playbook_options()[playbook],
+        }.difference(inventory_groups.read_allowed(self._templar, self._variables))
+        return playbook_settings.find_dependent(
+            self._loader, self._variables["hostvars"], hosts, self._overrides, options
+        )
+
+    def _check_version(self, playbook: str) -> list[str]:
         """Refuse to install another version than the pinned one."""
         found = []
         for host in node_states.select_hosts(self._templar, self._variables, self._hosts):
             own = {**self._variables["hostvars"].raw_get(host), **self._overrides}
-            is_pinned = version_pin.VARIABLE in own or version_pin.VARIABLE in unread.settings
-            if not is_pinned or not self._installs_agent(playbook, own):
+            if version_pin.VARIABLE not in own or not self._installs_agent(playbook, own):
                 continue
-            if version_pin.VARIABLE in unread.settings:
-                return [f"this run cannot check {version_pin.VARIABLE}", *unread.messages]
             if version_pin.VARIABLE not in inventory_groups.read_allowed(self._templar, own):
                 found.append(self._compare_version({**own, "hostvars": self._variables["hostvars"]}))
         return list(filter(None, dict.fromkeys(found)))
@@ -105,12 +108,6 @@ class VariableCheck:
         version = compute_version(str(source or find_source()), Path(constants.DEFAULT_LOCAL_TMP))
         return version_pin.describe_mismatch(pin, version)
 
-    def _list_undecided(self, hosts: Sequence[str]) -> list[str]:
-        """Return the hosts for which the user has not set ``swarm_keep_settings``."""
-        if _KEEP in self._overrides:
-            return []
-        return [host for host in hosts if _KEEP not in self._variables["hostvars"].raw_get(host)]
-
     def check_gathered(self) -> list[str]:
         """A host without facts is one that a release could not reach."""
         if not self._earlier.get("needs_facts"):
@@ -120,18 +117,19 @@ class VariableCheck:
         note = "facts were gathered from the swarm's reachable hosts within --limit"
         return [*problems, note] if problems else []
 
-    def check_inspected(self, *, is_new: bool = False) -> list[str]:
-        """``is_new``: the caller has found no swarm, also on the managers outside this run."""
-        if not self._earlier.get("unused"):
+    def check_inspected(self) -> list[str]:
+        """With ``swarm_keep_settings``, hosts keep the settings that the inventory does not define."""
+        if playbook_variables.list_alternatives(self._loader):
             return []
-        facts = {host: run_facts.get_facts(self._variables["hostvars"][host]) for host in self._members}
-        has_member = any(one["stored"]["node_id"] or one["swarm"]["node_id"] for one in facts.values() if one)
-        if is_new or (not has_member and all(facts[host] for host in self._managers)):
-            return [
-                "no swarm was created, because it would lack some of your settings",
-                *self._earlier["unused"],
-            ]
-        return []
+        is_keeping = boolean(self._templar.template(self._variables.get(_KEEP, False)), strict=False)
+        if not is_keeping and _KEEP in load_extra_vars(self._loader):
+            return []
+        missing: set[str] = set()
+        for host in self._members:
+            own = self._variables["hostvars"].raw_get(host)
+            recorded = run_facts.get_facts(own).get("playbook_settings", ())
+            missing.update(name for name in recorded if name in own or not is_keeping)
+        return [playbook_settings.describe_missing(missing)] if missing else []
 
     def _list_settings(self, playbook: str, roles: set[str]) -> Settings:
         hostvars = self._variables["hostvars"]

@@ -176,8 +176,7 @@ argument_specs:
       swarm_keep_settings:
         description: >-
           Where the inventory does not define a variable, keep the host's present setting instead of applying
-          the default. No proxy and no firewall rule is removed. If unset, it is on only with the inventory plugin, and in a
-          run that lacks the variables beside your playbook.
+          the default. No proxy and no firewall rule is removed. If unset, it is on only with the inventory plugin.
         type: bool
       swarm_source_guard:
         description: >-

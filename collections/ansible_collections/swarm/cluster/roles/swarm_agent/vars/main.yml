@@ -5,6 +5,11 @@ swarm_agent_files:
   - path: /etc/swarm-agent/agent.toml
     content: "{{ swarm_agent_toml }}"
     mode: "0600"
+  # Stops a later run that cannot find the files beside the user's playbook.
+  - path: /etc/swarm-agent/playbook-settings
+    state: "{{ 'file' if swarm_agent_playbook_settings else 'absent' }}"
+    content: |
+      {{ swarm_agent_playbook_settings | join(' ') }}
   # Without the operator's CA, only identities can connect.
   - path: /etc/swarm-agent/api
     state: >-
@@ -200,6 +205,9 @@ swarm_agent_used_ports: >-
 swarm_agent_pool_path: /var/lib/swarm-volumes
 swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
+swarm_agent_playbook_settings: >-
+  {{ cluster_variable_check.from_playbook | default([])
+     or (ansible_facts.cluster_host.playbook_settings | default([]) if swarm_keep_settings | default(false) | bool else []) }}
 # Whether the inventory states an address, not an interface.
 swarm_agent_fixed_address: >-
   {{ swarm_agent_stated_addresses | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0

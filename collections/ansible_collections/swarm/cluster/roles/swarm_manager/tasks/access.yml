@@ -13,8 +13,7 @@
       swarm.cluster.swarm_identity:
         # Deleting the last entry leaves the variable without a value.
         identities: "{{ {} if swarm_identities is none else swarm_identities }}"
-        # A run that lacks some of the user's variables may lack entries, or have the wrong owner.
-        owner: "{{ omit if cluster_variable_check.lacks_identities | default(false) else swarm_workloads_owner | default('inventory') }}"
+        owner: "{{ swarm_workloads_owner | default('inventory') }}"
       delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
       register: swarm_manager_identities_set
       when: swarm_identities is defined

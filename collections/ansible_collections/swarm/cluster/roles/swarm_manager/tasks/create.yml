@@ -24,13 +24,6 @@
         - not swarm_begin_without_all | default(false) | bool
         - (swarm_manager_unreached + swarm_manager_members) | length > 0
 
-    # site.yml has checked this before the installation, unless it could not inspect all managers.
-    - name: Check that a new swarm gets all its settings
-      swarm.cluster.swarm_inventory:
-        stage: creating
-      run_once: true
-      when: not ansible_check_mode
-
     - name: Choose the manager that creates the swarm
       ansible.builtin.set_fact:
         swarm_manager_founder: "{{ ansible_play_hosts | first }}"

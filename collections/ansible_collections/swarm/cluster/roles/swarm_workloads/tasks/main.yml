@@ -4,8 +4,7 @@
   swarm.cluster.swarm_workloads:
     from_variables: true
     owner: "{{ swarm_workloads_owner | default('inventory') }}"
-    # A list that lacks some of the user's variables may lack entries.
-    prune: "{{ swarm_prune_workloads | default(false) | bool and not cluster_variable_check.lacks_workloads | default(false) }}"
+    prune: "{{ swarm_prune_workloads | default(false) | bool }}"
     new_swarm: "{{ ansible_check_mode and swarm_manager_seed | default(none) == '' }}"
     step: "{{ cluster_progress_interval | default(omit) }}"
   delegate_to: "{{ swarm_manager_seed if swarm_manager_seed | default('') in swarm_workloads_delegates else inventory_hostname }}"

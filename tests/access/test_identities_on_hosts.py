@@ -61,7 +61,6 @@ def test_viewer_follows_logs_until_it_is_revoked(hosts, tmp_path):
 
     variables = f"""
         swarm_agent_api_addr: 0.0.0.0:2376
-        swarm_agent_ssh_account: swarm
         swarm_identities:
           support:
             role: viewer

@@ -9,6 +9,7 @@ from typing import Any
 import jinja2
 import yaml
 from ansible.module_utils.parsing.convert_bool import boolean
+from ansible_collections.swarm.cluster.plugins.filter.swarm_implied import derive_implied
 
 from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.objects.stored.records import Generic
@@ -24,7 +25,7 @@ def written(
     environment = jinja2.Environment(trim_blocks=True, undefined=jinja2.StrictUndefined)
     environment.filters["to_json"] = json.dumps
     environment.filters["bool"] = boolean
-    values = yaml.safe_load((ROLE / "defaults/main.yml").read_text()) | variables
+    values = yaml.safe_load((ROLE / "defaults/main.yml").read_text()) | derive_implied({}, {}) | variables
     values["swarm_agent_keys"] = {"timing": values["swarm_agent_timing"], "rpc_port": 2378}
     values["ansible_facts"] = {"cluster_host": {"moved_to": moved_to, "swarm": {"address": address}}}
     text = environment.from_string((ROLE / "templates/agent.toml.j2").read_text()).render(values)

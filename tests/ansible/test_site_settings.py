@@ -17,6 +17,7 @@ CALLS = [
     {"trusted_fronts": ["192.0.2.1"]},
     {"acme": ACME},
     {"keep_images": False},
+    {"allow_exec": True},
     {"defaults": "recommended"},
     {"backup_targets": {"main": {"repository": "/backups", "password": SECRET}}},
 ]

@@ -39,7 +39,9 @@ def plan(
     }
     hosts = {host: hostvars[host] for host in groups["managers"] + groups["workers"]}
     enabled = {}
-    for name, default in DEFAULTS.items():
+    implied = variables.get("cluster_variable_check", {}).get("implied", {})
+    for name, usual in DEFAULTS.items():
+        default = implied.get(name, usual)
         # hostvars lack the play's variables, which this task has.
         fallback = default if name in hosts[variables["inventory_hostname"]] else job["switches"][name]
         enabled[name] = [

@@ -10,7 +10,7 @@ short_description: Run a command in a running or one-off task of a service, on a
 version_added: 0.1.0
 description:
   - Works like M(ansible.builtin.command), in a container that may be on another host.
-  - Unless O(one_off=true), remote exec must be enabled (C(swarmctl exec --allow)).
+  - Unless O(one_off=true), remote exec must be enabled (C(swarm_allow_exec) in the inventory, or C(swarmctl exec --allow)).
   - Must run on a manager.
 notes:
   - Other users of the task's host can see O(argv) and O(env) in its list of processes. Pass a password in a secret or in O(stdin).

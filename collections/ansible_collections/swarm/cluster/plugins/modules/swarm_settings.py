@@ -56,6 +56,11 @@ options:
         description:
           - The HMAC key of that binding.
         type: str
+  allow_exec:
+    description:
+      - Whether C(swarmctl exec), C(cp) and C(port-forward), and M(swarm.cluster.swarm_exec), may enter running tasks. A new swarm refuses them.
+    type: bool
+    version_added: 0.13.0
   autolock_managers:
     description:
       - Whether a manager that restarts stays locked until it gets the unlock key.
@@ -271,7 +276,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "rotateManagerToken", "rotate_unlock_key": "rotateManagerUnlockKey"}
 
 
-SWITCHES = {"encrypt_networks": _encryption.LABEL, "keep_images": "swarm-agent.keep-images"}
+SWITCHES = {"encrypt_networks": _encryption.LABEL, "keep_images": "swarm-agent.keep-images", "allow_exec": "swarm-agent.exec"}
 RECOMMENDED = "swarm-agent.recommended-defaults"
 TARGET = "swarm-agent.backup-target."
 
@@ -493,6 +498,7 @@ def main():
                 "eab_hmac_key": {"type": "str", "no_log": True},
             },
         },
+        allow_exec={"type": "bool"},
         autolock_managers={"type": "bool"},
         backup_targets={"type": "dict"},
         defaults={"type": "str", "choices": ["recommended", "docker"]},

@@ -180,9 +180,9 @@ class DeparturePlanner:
         owns = map(self._run.get_own, self._select(PRESENT))
         diffs = next(filter(None, (own.get("swarm_workloads_result", {}).get("diff") for own in owns)), ())
         found = ["standbys"] if any(changes_standbys(one["before"], one["after"]) for one in diffs) else []
-        switches = (
-            _read(self._run, host, "swarm_agent_volumes", "no") for host in self._select(PRESENT, ABSENT)
-        )
+        name = "swarm_agent_volumes"
+        default = self._run.get("cluster_variable_check", {}).get("implied", {}).get(name, False)
+        switches = (_read(self._run, host, name, default) for host in self._select(PRESENT, ABSENT))
         have_tools = all(boolean(switch, strict=False) for switch in switches)
         return found + (["no-tool"] if have_tools else [])
 

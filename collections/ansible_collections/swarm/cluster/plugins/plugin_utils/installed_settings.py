@@ -114,7 +114,8 @@ def _derive_agent(host: Json) -> Json:
         del config["engine_socket"]  # it follows from swarm_agent_socket
     found = {VARIABLES[key]: value for key, value in config.items() if key in VARIABLES}
     found["swarm_agent_socket"] = socket
-    found["swarm_agent_volumes"] = bool(config.get("volume_port"))
+    if config.get("volume_port"):  # otherwise a backup target may imply it
+        found["swarm_agent_volumes"] = True
     if "# The inventory keeps Docker's bypass" in host["unit"]:
         found.setdefault("swarm_agent_obey_firewall", False)
     if host["selinux"] and host["unit"]:

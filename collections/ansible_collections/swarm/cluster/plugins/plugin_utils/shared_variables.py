@@ -31,6 +31,7 @@ OF_SWARM = (
     "swarm_acme_eab_hmac_key",
     "swarm_acme_eab_key_id",
     "swarm_acme_email",
+    "swarm_allow_exec",
     "swarm_backup_targets",
     "swarm_defaults",
     "swarm_encrypt_networks",

@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Report the settings that a run would ignore, as soon as that is known.
 
-1. Before any connection: the files beside the user's playbook, undefined names, and the pinned version.
-   The result is registered as ``cluster_variable_check``.
+1. Before any connection: the files beside the user's playbook, undefined names, the pinned version,
+   and the settings that declarations imply. The result is registered as ``cluster_variable_check``.
 2. After Ansible has gathered facts, if a setting needs them: the names that are still undefined.
 3. After the hosts' inspection: the settings that an earlier run took from files which this one lacks.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.template import Templar
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import compute_version, find_source
+from ansible_collections.swarm.cluster.plugins.filter.swarm_implied import derive_implied
 from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     inventory_groups,
     node_states,
@@ -34,6 +36,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references 
 
 RESULT = "cluster_variable_check"
 _KEEP = "swarm_keep_settings"
+_VOLUMES, _ACCOUNT = "swarm_agent_volumes", "swarm_agent_ssh_account"
 Settings = list[tuple[str, Variables, str]]  # a host, its variables, and the name of one
 
 
@@ -61,8 +64,11 @@ class VariableCheck:
         warnings = list(self._warn_of_import_variables())
         if not undefined:
             warnings += _warn_of_values(settings)
+        implied = self._derive_implied() if "swarm_agent" in roles or playbook == "migrate" else {}
+        contradictions = self._list_contradictions(implied) if "swarm_manager" in roles else []
         return {
-            "problems": _describe(errors) or self._check_version(playbook),
+            "problems": _describe(errors) or self._check_version(playbook) or contradictions,
+            "implied": implied,
             "warnings": warnings,
             "playbook": playbook,
             "roles": sorted(roles),
@@ -80,6 +86,46 @@ class VariableCheck:
         return playbook_settings.find_dependent(
             self._loader, self._variables["hostvars"], hosts, self._overrides, options
         )
+
+    def _evaluate(self, host: str, name: str, default: Any = None) -> Any:
+        hostvars = self._variables["hostvars"]
+        own = {**hostvars.raw_get(host), **self._overrides, "hostvars": hostvars}
+        return self._templar.copy_with_new_env(available_variables=own).template(own.get(name, default))
+
+    def _derive_implied(self) -> dict[str, Any]:
+        """Return what the managers' declarations imply, because workers may lack these variables.
+
+        It is empty if a value needs facts or is invalid. The role then uses each host's own variables.
+        """
+        for host in node_states.select_hosts(self._templar, self._variables, self._managers)[:1]:
+            with contextlib.suppress(AnsibleError, TypeError):
+                targets = self._evaluate(host, "swarm_backup_targets")
+                return derive_implied(targets, self._evaluate(host, "swarm_identities"))
+        return {}
+
+    def _list_contradictions(self, implied: Variables) -> list[str]:
+        """Single hosts may opt out of an implied setting, but not all that could serve the declaration."""
+
+        def list_values(hosts: Sequence[str], name: str) -> list[Any]:
+            with contextlib.suppress(AnsibleError):  # a value may need facts
+                present = node_states.select_hosts(self._templar, self._variables, hosts)
+                return [self._evaluate(host, name, implied[name]) for host in present]
+            return [implied[name]]
+
+        found = []
+        if implied.get(_VOLUMES) and not any(
+            boolean(one, strict=False) for one in list_values(self._members, _VOLUMES)
+        ):
+            found.append(
+                f"swarm_backup_targets needs {_VOLUMES}, which is false on all hosts: "
+                "remove that variable, or the targets"
+            )
+        if implied.get(_ACCOUNT) and not any(list_values(self._managers, _ACCOUNT)):
+            found.append(
+                f"the ssh_keys in swarm_identities need {_ACCOUNT}, which is empty on all managers: "
+                "remove that variable, or the keys"
+            )
+        return found
 
     def _check_version(self, playbook: str) -> list[str]:
         """Refuse to install another version than the pinned one."""

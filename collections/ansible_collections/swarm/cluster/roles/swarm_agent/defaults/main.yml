@@ -36,8 +36,9 @@ swarm_agent_api_addr: ""
 # swarm. Empty admits only identities.
 swarm_agent_api_certificates: ""
 
-# An unprivileged account to create, such as swarm, at which identities log in with SSH keys. Empty removes it.
-swarm_agent_ssh_account: ""
+# An unprivileged account to create, at which identities log in with SSH keys. Empty removes it. It is swarm if an
+# entry of swarm_identities has ssh_keys.
+swarm_agent_ssh_account: "{{ swarm_agent_implied.swarm_agent_ssh_account | default('') }}"
 
 # TCP ports, the same on all hosts.
 swarm_agent_join_port: "{{ swarm_agent_front_door_port | default(2377) }}"
@@ -63,7 +64,8 @@ swarm_agent_closed_ports: []
 swarm_agent_image_cleanup_threshold: 85
 
 # Enable moving and backing up volumes. Installs rsync and restic, and lets the agent create any kind of file.
-swarm_agent_volumes: false
+# It is true if swarm_backup_targets has a target.
+swarm_agent_volumes: "{{ swarm_agent_implied.swarm_agent_volumes | default(false) }}"
 
 # TCP port for volume transfers between hosts.
 swarm_agent_volume_port: 7948

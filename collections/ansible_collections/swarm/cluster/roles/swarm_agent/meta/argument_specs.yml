@@ -62,8 +62,8 @@ argument_specs:
         default: ""
       swarm_agent_ssh_account:
         description: >-
-          An unprivileged account to create, such as V(swarm), at which identities log in with SSH keys. Empty
-          removes it.
+          An unprivileged account to create, at which identities log in with SSH keys. Empty removes it. If unset, it
+          is V(swarm) while an entry of C(swarm_identities) has C(ssh_keys).
         type: str
         default: ""
       swarm_agent_join_port:
@@ -126,7 +126,7 @@ argument_specs:
       swarm_agent_volumes:
         description: >-
           Enable moving and backing up volumes. Installs rsync and restic, and lets the agent create any kind
-          of file.
+          of file. If unset, it is true while C(swarm_backup_targets) has a target.
         type: bool
         default: false
       swarm_agent_volume_port:

@@ -205,6 +205,10 @@ swarm_agent_used_ports: >-
 swarm_agent_pool_path: /var/lib/swarm-volumes
 swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
+# The defaults that the swarm's declarations need. The playbooks derive them from the managers' variables.
+swarm_agent_implied: >-
+  {{ cluster_variable_check.implied | default({})
+     or swarm_backup_targets | default(none) | swarm.cluster.swarm_implied(swarm_identities | default(none)) }}
 swarm_agent_playbook_settings: >-
   {{ cluster_variable_check.from_playbook | default([])
      or (ansible_facts.cluster_host.playbook_settings | default([]) if swarm_keep_settings | default(false) | bool else []) }}

@@ -69,6 +69,12 @@ argument_specs:
           Have managers keep a copy of each deployed image that comes from a registry, and install skopeo on
           them. If this is unset, the swarm's setting stays.
         type: bool
+      swarm_allow_exec:
+        description: >-
+          Allow C(swarmctl exec), C(cp) and C(port-forward), and the module C(swarm_exec), in running tasks. If this
+          is unset, the swarm's setting stays, which is off at first.
+        type: bool
+        version_added: 0.13.0
       swarm_defaults:
         description: >-
           Whether the Compose file of a new stack has the meaning of Docker Compose (C(recommended)) or of Docker

@@ -225,6 +225,19 @@ def test_labels_of_the_swarm_do_not_take_encryption_away(
     play(tmp_path, story)
 
 
+def test_exec_is_allowed_and_forbidden(tmp_path, capsys):
+    async def story(home):
+        modules = Modules(home, capsys)
+        for is_allowed in (True, False):
+            results = [await modules.run("swarm_settings", allow_exec=is_allowed) for _ in range(2)]
+            assert [result["changed"] for result in results] == [True, False]
+            assert results[1]["settings"]["Labels"].get("swarm-agent.exec") == (
+                "true" if is_allowed else None
+            )
+
+    play(tmp_path, story)
+
+
 def test_a_locked_manager_is_unlocked(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     async def story(home: Any) -> None:
         modules = Modules(home, capsys)

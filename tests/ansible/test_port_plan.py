@@ -189,7 +189,7 @@ def test_preflight_checks_the_ports_in_use(stated, tcp, udp):
         for name in ("defaults/main.yml", "vars/main.yml", "tasks/facts.yml")
     )
     (options,) = filter(None, (task.get("swarm.cluster.swarm_host_info") for task in tasks))
-    templar = Templar(loader, defaults | own | stated)
+    templar = Templar(loader, defaults | own | {"swarm_agent_implied": {}} | stated)
     assert templar.template([options["tcp_ports"], options["udp_ports"]]) == [tcp, udp]
 
 

@@ -14,6 +14,7 @@ action_groups:
     - swarm_image_backup
     - swarm_info
     - swarm_job
+    - swarm_leftovers
     - swarm_maintenance
     - swarm_member
     - swarm_network
@@ -41,3 +42,10 @@ action_groups:
     - swarm_volume_move
     - swarm_volume_restore
     - swarm_workloads
+  owned:
+    - swarm_config
+    - swarm_leftovers
+    - swarm_network
+    - swarm_secret
+    - swarm_service
+    - swarm_stack

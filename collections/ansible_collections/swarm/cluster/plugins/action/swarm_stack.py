@@ -8,6 +8,7 @@ import json
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
+from ansible_collections.swarm.cluster.plugins.module_utils._ownership import ARGUMENTS
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import DeclaringAction
@@ -28,7 +29,7 @@ class ActionModule(Stepwise, DeclaringAction):
             # Only here, because it needs the agent's sources.
             from ansible_collections.swarm.cluster.plugins.plugin_utils._builds import prepare_project
 
-            checked = ArgumentSpecValidator(build_argument_spec()).validate(json.loads(json.dumps(translated, default=str)))
+            checked = ArgumentSpecValidator(build_argument_spec() | ARGUMENTS).validate(json.loads(json.dumps(translated, default=str)))
             params = checked.validated_parameters
             if not checked.error_messages and params["state"] == "present":  # else the module reports or handles it
                 try:

@@ -7,7 +7,7 @@ import base64
 import binascii
 import hashlib
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _declaration, _missing, _numbered_contents, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _missing, _numbered_contents, _outcome, _ownership
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_CONTENT_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -192,8 +192,8 @@ def build_argument_spec(kind):
 
 def main(kind):
     """The module ``swarm_secret`` or ``swarm_config``."""
-    module = _declaration.DeclaringModule(
-        {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
+    module = _ownership.OwningModule(
+        kind, {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
     )
 
     def run():

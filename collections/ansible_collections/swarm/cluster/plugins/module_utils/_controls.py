@@ -13,7 +13,7 @@ Json = dict[str, Any]
 ACTIONS = {"started": "start", "stopped": "stop", "restarted": "restart"}
 FORCED_STATES = ("stopped", "restarted")
 _TARGET = "/swarm-agent/services/control"
-_COMMON = ("name", "state", "force", "wait_timeout", "show_values", *_client.ARGUMENTS)
+_COMMON = ("name", "owner", "state", "force", "wait_timeout", "show_values", *_client.ARGUMENTS)
 
 
 def control_service(module: Any) -> Json:

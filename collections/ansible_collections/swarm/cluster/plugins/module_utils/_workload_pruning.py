@@ -1,25 +1,75 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: remove the objects that the lists of workloads no longer declare."""
+"""PRIVATE to this collection: remove the objects that lists or tasks no longer declare."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._numbered_contents import list_needing_stacks
-from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import Objects, SwarmObject
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
+    Key,
+    Objects,
+    Record,
+    SwarmObject,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_report import Report
 
 Json = dict[str, Any]
+
+
+def release_shared(undeclared: list[SwarmObject], record: Record, report: Report) -> list[SwarmObject]:
+    """Give up the objects that another owner has adopted, and return the others."""
+    for one in (one for one in undeclared if one.key in record.shared):
+        report.add_undeclared(one, f"the config {record.shared[one.key]} records another owner")
+        del record.owned[one.key]
+    return [one for one in undeclared if one.key in record.owned]
 
 
 class Pruner:
     """``client.check_mode`` decides whether anything is removed."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, report: Report) -> None:
         self._client = client
+        self._report = report
         self._containers: dict[str, list[Json]] = {}
+
+    def sweep(
+        self,
+        undeclared: list[SwarmObject],
+        objects: Objects,
+        services: list[Json],
+        is_pruned: Callable[[SwarmObject], bool],
+        find_deployment: Callable[[SwarmObject], str],
+    ) -> dict[Key, str]:
+        """Prune or report each object, and return a user of each object that remains in use.
+
+        ``services``: the specifications of all services. ``find_deployment`` names one that needs an object.
+        """
+        for one in (one for one in undeclared if one.kind == "service"):
+            if not is_pruned(one):
+                self._report.add_undeclared(one, "")
+            elif self.prune(one, unless=self.find_data_problem(one)):
+                services = [spec for spec in services if spec["Name"] != one.name]
+        users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
+        for one in (one for one in undeclared if one.kind != "service"):
+            if is_pruned(one):
+                user = users.get(one.key) or find_deployment(one)
+                self.prune(one, unless=user and f"{user} uses it")
+            else:
+                self._report.add_undeclared(one, "")
+        return users
+
+    def prune(self, one: SwarmObject, unless: str = "") -> bool:
+        """Remove an object, and return whether it is gone. ``unless``: a reason to keep it."""
+        if reason := unless or self._remove(one):
+            self._report.add_undeclared(one, reason)
+            return False
+        self._report.add_removal(one)
+        return True
 
     def find_data_problem(self, service: SwarmObject) -> str:
         """Return why removing a service could delete data, or "". Its anonymous volumes go with it."""
@@ -67,7 +117,7 @@ class Pruner:
         stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id, key)
         return f"a rollback of stack {undeclared.stack}" if undeclared.stack in stacks else ""
 
-    def remove(self, undeclared: SwarmObject) -> str:
+    def _remove(self, undeclared: SwarmObject) -> str:
         """Return why the swarm refuses to remove an object, or "" on success."""
         if self._client.check_mode:
             return ""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: collect the result of ``swarm_workloads``."""
+"""PRIVATE to this collection: collect the result of ``swarm_workloads`` and ``swarm_leftovers``."""
 
 from __future__ import annotations
 
@@ -84,6 +84,15 @@ class Report:
             self._warnings.append(f"{one.label} is no longer declared, but stays: {reason}")
         else:
             self._unpruned.append(one.label)
+
+    def add_doubtful(self, undeclared: list[SwarmObject], gaps: str) -> None:
+        """Add objects whose declarations the run may have left out."""
+        labels = [one.label for one in undeclared]
+        self._undeclared += labels
+        self._warnings.append(
+            f"not declared in this run, but still in the swarm: {', '.join(labels)}. "
+            f"Nothing is pruned, because the run may be incomplete: {gaps}"
+        )
 
     def build_result(self, secrets: Collection[str], prune_option: str) -> Json:
         """Return the module's result, with ``secrets`` masked."""

@@ -22,7 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _change, _cli
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_plan import Plan
-from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner, release_shared
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     Key,
     Objects,
@@ -46,7 +46,7 @@ class Workloads:
         self._entries = entries
         self._connection = {name: module.params[name] for name in _client.ARGUMENTS}
         self._client = _client.Client.of(module)
-        self._pruner = Pruner(self._client)
+        self._pruner = Pruner(self._client, self.report)
         self._predicted: set[Key] = set()  # in check mode: the entries that would change
         self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
 
@@ -92,10 +92,7 @@ class Workloads:
     def _list_undeclared(self, plan: Plan, record: Record) -> list[SwarmObject]:
         """Also give up those that another owner has adopted."""
         found = rules.list_undeclared(plan.objects, record.owned, plan.declared, self._kinds)
-        for one in (one for one in found if one.key in record.shared):
-            self.report.add_undeclared(one, f"the config {record.shared[one.key]} records another owner")
-            del record.owned[one.key]
-        return [one for one in found if one.key in record.owned]
+        return release_shared(found, record, self.report)
 
     def _check(self, plan: Plan, record: Record, undeclared: list[SwarmObject], summary: str) -> bool:
         """Complete the plan, report its problems, and return whether it has none."""
@@ -119,7 +116,7 @@ class Workloads:
 
     def _make_room(self, plan: Plan, state: Json) -> None:
         for one in plan.stops:
-            self._prune(one)
+            self._pruner.prune(one)
         for planned in plan.list_removals():
             self._apply(planned, plan, state)
         if not state["errors"]:
@@ -149,7 +146,7 @@ class Workloads:
         for run in plan.list_prerequisites():
             self.report.add_run(run, is_new=True)
         for one in plan.stops:
-            self._prune(one)
+            self._pruner.prune(one)
         for run in [*plan.list_removals(), *plan.list_updates()]:
             self._report_run(run, plan)
         self._predicted = {run.entry.key for run in plan.list_updates() if run.result.get("changed")}
@@ -220,13 +217,6 @@ class Workloads:
             return False
         return bool(self._params["prune"]) or any(entry.params["prune"] for entry in stacks)
 
-    def _prune(self, one: SwarmObject) -> bool:
-        if refusal := self._pruner.remove(one):
-            self.report.add_undeclared(one, refusal)
-            return False
-        self.report.add_removal(one)
-        return True
-
     def _clean_up(self, objects: Objects, keys: set[Key], services: list[Json]) -> None:
         """``keys``: what was undeclared at the start. Another run may have added to the record since.
 
@@ -234,13 +224,9 @@ class Workloads:
         """
         record = Record(self._params["owner"], objects)
         undeclared = rules.list_undeclared(objects, record.owned, record.owned.keys() - keys, self._kinds)
-        for one in (one for one in undeclared if one.kind == "service"):
-            if self._prune_unless(one, self._is_pruned(one) and self._pruner.find_data_problem(one)):
-                services = [spec for spec in services if spec["Name"] != one.name]
-        users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
-        for one in (one for one in undeclared if one.kind != "service"):
-            user = users.get(one.key) or (self._is_pruned(one) and self._find_needing_deployment(one))
-            self._prune_unless(one, user and f"{user} uses it")
+        users = self._pruner.sweep(
+            undeclared, objects, services, self._is_pruned, self._find_needing_deployment
+        )
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
                 self._remove_absent(entry, users.get(entry.key, ""))
@@ -256,12 +242,6 @@ class Workloads:
         if user or not any(entry.key == stack and not entry.is_absent for entry in self._entries):
             return user
         return self._pruner.find_needing_rollback(one, is_replaced=stack in self._predicted)
-
-    def _prune_unless(self, one: SwarmObject, reason: str | bool) -> bool:
-        if self._is_pruned(one) and not reason:
-            return self._prune(one)
-        self.report.add_undeclared(one, str(reason) if self._is_pruned(one) else "")
-        return False
 
     def _remove_absent(self, entry: Entry, user: str) -> None:
         run = EntryRun(entry, self._connection, check_mode=True).run()

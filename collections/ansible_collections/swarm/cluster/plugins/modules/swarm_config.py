@@ -18,6 +18,7 @@ description:
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
+  - swarm.cluster.owner
   - swarm.cluster.contents
 attributes:
   check_mode:

@@ -17,6 +17,7 @@ description:
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
+  - swarm.cluster.owner
 attributes:
   check_mode:
     support: full
@@ -135,12 +136,12 @@ changes:
   sample: ["Internal"]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _declaration, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _outcome, _ownership
 from ansible_collections.swarm.cluster.plugins.module_utils._network_module import NetworkModule, assignments, build_argument_spec
 
 
 def main():
-    module = _declaration.DeclaringModule(_community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _ownership.OwningModule("network", _community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
 
 

@@ -21,6 +21,7 @@ description:
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
+  - swarm.cluster.owner
   - swarm.cluster.service
   - swarm.cluster.service_update
 attributes:
@@ -307,12 +308,12 @@ state_text:
 
 from functools import partial
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _controls, _declaration, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _controls, _outcome, _ownership
 from ansible_collections.swarm.cluster.plugins.module_utils._service_module import ServiceModule, assignments_of, build_argument_spec
 
 
 def main():
-    module = _declaration.DeclaringModule(_community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _ownership.OwningModule("service", _community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
     run = partial(_controls.control_service, module) if module.params["state"] in _controls.ACTIONS else ServiceModule(module).run
     _outcome.finish(module, "swarm_service " + module.params["name"], run, assignments_of(module.params["mode"]))
 

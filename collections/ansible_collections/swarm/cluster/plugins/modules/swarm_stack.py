@@ -25,6 +25,7 @@ description:
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
+  - swarm.cluster.owner
 attributes:
   check_mode:
     support: full
@@ -482,13 +483,13 @@ urls:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _declaration, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _ownership
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import REQUIRED_IF, StackModule, build_argument_spec
 
 
 def main():
-    module = _declaration.DeclaringModule(
-        {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF
+    module = _ownership.OwningModule(
+        "stack", {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF
     )
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 

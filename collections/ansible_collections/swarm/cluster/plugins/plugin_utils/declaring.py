@@ -6,15 +6,15 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from ansible.plugins.action import normal
 from ansible_collections.swarm.cluster.plugins.module_utils._declaration import KEY
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_record
+from ansible_collections.swarm.cluster.plugins.plugin_utils.owning import OwningAction
 
 Json = dict[str, Any]
 _CONNECTION = ("socket", "context", "docker_host", "docker_url", "cli_context")
 
 
-class DeclaringAction(normal.ActionModule):
+class DeclaringAction(OwningAction):
     """Runs the module of the same name, which is a ``DeclaringModule``."""
 
     kind = ""

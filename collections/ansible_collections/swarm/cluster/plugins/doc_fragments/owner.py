@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The option of all modules that declare an object."""
+
+from __future__ import annotations
+
+
+class ModuleDocFragment:
+    DOCUMENTATION = r"""
+options:
+  owner:
+    description:
+      - With this name, M(swarm.cluster.swarm_leftovers) finds the object once no task declares it.
+      - Set it for all such tasks with C(group/swarm.cluster.owned) in C(module_defaults).
+        It must differ from the owner of the inventory's lists.
+      - The config C(swarm-workloads-OWNER) records it, so it restarts nothing.
+        Recording it does not count as a change.
+    type: str
+    version_added: 0.13.0
+"""

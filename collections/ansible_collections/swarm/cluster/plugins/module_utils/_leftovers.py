@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: report and prune an owner's objects that no task of the run has declared."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _ownership
+from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner, release_shared
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
+    Objects,
+    Record,
+    SwarmObject,
+    fetch_objects,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_report import Report
+
+Json = dict[str, Any]
+_SHOWN_GAPS = 3
+
+
+class Leftovers:
+    """One run of the module. ``report`` and ``gaps`` have its result, also if an exception ends it."""
+
+    def __init__(self, module: Any) -> None:
+        self.report = Report()
+        self.gaps: list[str] = list(module.params["run"]["gaps"])
+        self._owner, self._is_pruned = module.params["owner"], module.params["prune"]
+        self._declared, self._playbook = module.params["run"]["declared"], module.playbook
+        self._client = _client.Client.of(module)
+
+    def run(self) -> None:
+        _client.require_manager(self._client)
+        objects = fetch_objects(self._client)
+        record = _ownership.read_record(self._owner, objects)
+        undeclared = self._list_undeclared(objects, record)
+        if not self.gaps:
+            self._sweep(release_shared(undeclared, record, self.report), objects, record)
+        elif undeclared:
+            more = f"; and {len(self.gaps) - _SHOWN_GAPS} more" if len(self.gaps) > _SHOWN_GAPS else ""
+            self.report.add_doubtful(undeclared, "; ".join(self.gaps[:_SHOWN_GAPS]) + more)
+
+    def _list_undeclared(self, objects: Objects, record: Record) -> list[SwarmObject]:
+        """Any task that names an object protects it, whatever its owner and its state."""
+        here = [row[1:] for row in self._declared if row[0] in ("", self._client.swarm_id)]
+        if not any(owner == self._owner for _kind, _name, owner in here):
+            self.gaps.append(f"no earlier task for this swarm has the owner {self._owner}")
+        declared = {
+            one.key
+            for kind, name, _owner in here
+            for one in _ownership.list_named(kind, name, objects, is_numbered=kind in ("secret", "config"))
+        }
+        return rules.list_undeclared(objects, record.owned, declared, set(record.owned.values()))
+
+    def _sweep(self, undeclared: list[SwarmObject], objects: Objects, record: Record) -> None:
+        pruner, own = Pruner(self._client, self.report), []
+        for one in undeclared:
+            playbook = record.owned[one.key].removeprefix(_ownership.SOURCE_PREFIX)
+            if playbook == self._playbook:
+                own.append(one)
+            else:
+                self.report.add_undeclared(
+                    one, f"another playbook declared it last ({playbook or 'unknown'})"
+                )
+        services = [one.spec for one in objects.values() if one.kind == "service"]
+        pruner.sweep(own, objects, services, lambda _one: self._is_pruned, pruner.find_needing_deployment)
+        if self._is_pruned and not self._client.check_mode:
+            remaining = fetch_objects(self._client)
+            pruner.forget_empty_stacks({one.stack for one in own if one.stack}, remaining)
+            record.store(self._client, remaining, {})

@@ -61,4 +61,5 @@ def render_routes() -> str:
 
 
 def _name_role(needed: RouteClass) -> str:
-    return "viewer of `*`" if needed is RouteClass.VIEWER_OF_ALL else needed.name.lower()
+    names = {RouteClass.VIEWER_OF_ALL: "viewer of `*`", RouteClass.RELEASER: "deployer, also of services"}
+    return names.get(needed, needed.name.lower())

@@ -17,6 +17,7 @@ from swarm_agent.access.identities.visibility import ReadScope
 from swarm_agent.access.policy.admission import check_ownership
 from swarm_agent.access.policy.permissions import require_permission
 from swarm_agent.access.policy.references import find_uploading_stack
+from swarm_agent.authorization.release_commands import check_release
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.http.server import HttpError
@@ -38,10 +39,13 @@ FindStack = Callable[[Store, Identity, Any], str]
 def check_command(store: Store, identity: Identity, command: AnyCommand) -> None:
     """Raise unless the identity is a deployer, and the command is about one of its restricted stacks.
 
-    Its spec must also be small enough to validate.
+    Its spec must also be small enough to validate. ``release_commands`` decides for named services.
     """
     if isinstance(command, commands.DryRun):
         return check_command(store, identity, command.command)
+    if identity.services:
+        require(identity, RouteClass.RELEASER, "this")
+        return check_release(store, get_scoped_store(store, ReadScope.of(identity)), identity, command)
     find_stack = STACK_OF.get(type(command))
     require(identity, RouteClass.DEPLOYER if find_stack else RouteClass.ADMIN, "this")
     assert find_stack is not None

@@ -125,7 +125,7 @@ async def parse_create_network(backend: Reader, request: Request) -> CreateNetwo
 
 
 async def events(backend: Reader, request: Request) -> Streamed:
-    """The swarm's events about nodes and the identity's stacks; none of the engine."""
+    """The swarm's events about nodes and the identity's stacks or services; none of the engine."""
     passes = docker_events.build_test(parse_filters(request.query.get("filters", ""), docker_events.FILTERS))
     window = docker_events.parse_window(request.query)
     identity, cluster = request.identity, backend.cluster_events()
@@ -133,7 +133,10 @@ async def events(backend: Reader, request: Request) -> Streamed:
     assert cluster is not None
 
     def is_wanted(event: Event) -> bool:
-        is_visible = event["Type"] == "node" or identity.covers(get_stack(event))
+        is_named = (
+            event["Type"] == "service" and event["Actor"]["Attributes"].get("name") in identity.services
+        )
+        is_visible = event["Type"] == "node" or is_named or identity.covers(get_stack(event))
         return is_visible and window.holds(event["timeNano"]) and passes(event)
 
     async def produce() -> AsyncGenerator[bytes, None]:

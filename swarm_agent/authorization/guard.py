@@ -20,6 +20,7 @@ from swarm_agent.access.api.route_classes import require
 from swarm_agent.access.api.scoped_backend import ScopedBackend
 from swarm_agent.access.identities.authentication import AccessRefused, authenticate
 from swarm_agent.access.identities.request_limits import has_more_values
+from swarm_agent.access.identities.visibility import ReadScope
 from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.extensions import ServePath, ServeRoute
@@ -136,7 +137,7 @@ def _read_reason(response: Response) -> str:
 
 
 class ConnectionWatch:
-    """Closes the connections of identities that were revoked, have expired, or got another role or stacks.
+    """Closes the connections of identities that were revoked, have expired, or got another role or scope.
 
     Runs only while an identity has a connection.
     """
@@ -189,8 +190,8 @@ class ConnectionWatch:
             current = authenticate(backend.store, connection.credential, backend.now(), stale_s)
         except AccessRefused as err:
             return str(err)
-        is_same = (current.role, current.stacks) == (granted.role, granted.stacks)
-        return "" if is_same else "its role or its stacks have changed"
+        is_same = current.role == granted.role and ReadScope.of(current) == ReadScope.of(granted)
+        return "" if is_same else "its role, stacks or services have changed"
 
 
 @dataclass

@@ -80,7 +80,11 @@ EXAMPLES = {
     "node remove": ("--dry-run node2", "node2 node3", "--lost node1"),
     "whatif lose": ("node2", "--each zone"),
     "whatif add": ("node2",),
-    "identity set": ("ci --role deployer --stack shop --expires 90d", "support --ssh-key support.pub"),
+    "identity set": (
+        "ci --role deployer --stack shop --expires 90d",
+        "support --ssh-key support.pub",
+        "release --role deployer --service web --service worker --expires 90d",
+    ),
     "identity issue": ("ci --output ci.zip --address swarm.example.com",),
     "completion": ("bash > /etc/bash_completion.d/swarmctl",),
 }

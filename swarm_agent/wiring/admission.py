@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.access.policy import admission as stack_policies
+from swarm_agent.access.policy import releases
 from swarm_agent.core.api.leader.extensions import Admission, Rule
 from swarm_agent.core.control import changes
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
@@ -56,6 +57,7 @@ ADMISSION = Admission(
         Rule(changes.AcceptedService, volumes.list_change_warnings),
         Rule(changes.AcceptedService, server_admission.list_warnings),
         Rule(changes.AcceptedService, standbys.list_service_warnings),
+        Rule(changes.AcceptedService, releases.list_service_warnings),
         Rule(changes.AcceptedRollback, update_forecast.list_obstacles),
         Rule(Content, http_admission.list_version_warnings),
     ),

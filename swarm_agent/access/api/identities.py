@@ -39,10 +39,12 @@ class _Json(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 class IdentityRequest(_Json, frozen=True):
     """Fields that are left out keep their value. Expires is a date, which means its start in UTC, or an
     RFC 3339 time. SSHKeys replaces all SSH keys. With Owner, the name of an inventory, it only suspends
-    those that this owner no longer lists."""
+    those that this owner no longer lists. Services replaces Stacks and PrivilegedServices."""
 
     role: IdentityRole | None = None
     stacks: tuple[str, ...] | None = None
+    services: tuple[str, ...] | None = None
+    privileged_services: tuple[str, ...] | None = None
     expires: str | None = None
     ssh_keys: Annotated[tuple[str, ...], msgspec.Meta(max_length=changes.MAX_KEYS)] | None = msgspec.field(
         default=None, name="SSHKeys"
@@ -88,6 +90,8 @@ class IdentityView(ApiAnswer, frozen=True, kw_only=True):
     name: str
     role: str
     stacks: tuple[str, ...]
+    services: tuple[str, ...]
+    privileged_services: tuple[str, ...]
     expires: str
     expired: bool
     suspended: bool
@@ -123,7 +127,10 @@ async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdenti
     expires = 0 if given.expires is None else _parse_expiry(given.expires)
     if given.owner is not None:
         _check_owner(backend, given.owner)
-    return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys, given.owner or "")
+    if given.services or given.privileged_services:
+        _require_level_15(backend, "an identity with services")
+    owner, privileged = given.owner or "", given.privileged_services
+    return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys, owner, given.services, privileged)
 
 
 async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> WithdrawIdentity:
@@ -176,6 +183,8 @@ def _describe(identity: Identity, now: int) -> IdentityView:
         name=identity.id,
         role=identity.role,
         stacks=identity.stacks,
+        services=identity.services,
+        privileged_services=identity.privileged_services,
         expires=time_text(identity.expires),
         expired=identity.expires <= now,
         suspended=identity.suspended,

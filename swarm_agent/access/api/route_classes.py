@@ -23,14 +23,16 @@ def is_allowed(identity: Identity, needed: RouteClass) -> bool:
         identity.is_admin
         or needed is RouteClass.VIEWER
         or (needed is RouteClass.VIEWER_OF_ALL and ALL_STACKS in identity.stacks)
-        or (needed is RouteClass.DEPLOYER and identity.role == "deployer")
+        or (needed is RouteClass.RELEASER and identity.role == "deployer")
+        or (needed is RouteClass.DEPLOYER and identity.role == "deployer" and not identity.services)
     )
 
 
 def require(identity: Identity, needed: RouteClass, what: str) -> None:
     """Raise AccessRefused, naming the missing role, unless the identity has it."""
     if not is_allowed(identity, needed):
+        scope = "all stacks" if ALL_STACKS in identity.stacks else ", ".join(identity.stacks)
+        scope = scope or f"only these services: {', '.join(identity.services)}"
         raise AccessRefused(
-            f"{what} needs {needed.value}; identity {identity.id} is a {identity.role} of "
-            + ("all stacks" if ALL_STACKS in identity.stacks else ", ".join(identity.stacks))
+            f"{what} needs {needed.value}; identity {identity.id} is a {identity.role} of {scope}"
         )

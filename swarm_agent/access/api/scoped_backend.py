@@ -12,11 +12,13 @@ from swarm_agent.access.identities.authentication import AccessRefused
 from swarm_agent.access.identities.scoped_store import get_scoped_store
 from swarm_agent.access.identities.visibility import ReadScope
 from swarm_agent.access.policy.references import check_image
+from swarm_agent.access.policy.release_rules import list_repositories
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.api.backend import Backend, Reader, ScopedReader
 from swarm_agent.core.manager.audit import AuditEntry
 from swarm_agent.core.manager.log_reading import LogLine, LogQuery
+from swarm_agent.core.objects.registries import repository
 from swarm_agent.core.objects.samples import ALL_TASKS
 from swarm_agent.core.objects.stored.identity_records import ALL_STACKS, ClientCredential, Identity
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
@@ -28,9 +30,12 @@ if TYPE_CHECKING:
 
 
 def open_for_image(backend: Reader, image: str) -> Reader:
-    """Return a backend whose engine and logins may look up the image, if the caller's policy lists it."""
+    """Return a backend whose engine and logins may look up the image, if the caller may deploy it."""
     if isinstance(backend, ScopedBackend) and backend.identity.role == "deployer":
         store = backend.store
+        named = store.services.all() if backend.identity.services else ()
+        if any(repository(image) in list_repositories(service.spec) for service in named):
+            return backend.unscoped
         for policy in store.tables[StackPolicy].all():
             if not any(check_image(Scope(store, policy.id, policy.spec), image)):
                 return backend.unscoped
@@ -40,7 +45,9 @@ def open_for_image(backend: Reader, image: str) -> Reader:
 class _NoEngine:
     async def call(self, *_: Any, **__: Any) -> Any:
         raise EngineError(
-            403, "without the role admin, you can look up only the images in the stack's policy"
+            403,
+            "without the role admin, you can look up only the images in the stack's policy, or in the "
+            "repositories of your services",
         )
 
 
@@ -121,6 +128,10 @@ class ScopedBackend(ScopedReader):
         """End when an admin moves the service to another stack."""
         async with aclosing(self.unscoped.logs(query)) as batches:
             async for batch in batches:
+                if self.scope.services:  # their stack may have others
+                    if own := [line for line in batch if line.task.service_name in self.scope.services]:
+                        yield own
+                    continue
                 ids = {line.task.service_id for line in batch} if query.stack else {query.service_id}
                 services = filter(None, map(self.unscoped.store.services.get, ids))
                 if not all(self.scope.owns(service.spec.labels) for service in services):

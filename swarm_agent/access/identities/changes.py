@@ -2,7 +2,8 @@
 
 Rules:
 
-1. An admin has no stacks. The other roles have at least one, and only a viewer may have all.
+1. An admin has no stacks. The other roles have either stacks or services, and only a viewer may have all
+   stacks. Each list replaces the other, and new services also end the permission for privileged ones.
 2. An identity expires.
 3. A key belongs to one identity.
 4. A revoked key is never accepted again, even after its identity is removed. Declaring it is not an error,
@@ -23,6 +24,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.access.identities.authentication import describe_suspension, format_time, get_trust
+from swarm_agent.access.policy.releases import list_identity_warnings
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import SetIdentity
 from swarm_agent.core.objects.errors import AlreadyExists, NotFound, UserError
@@ -38,6 +40,7 @@ from swarm_agent.core.store.policies import get_policy
 MAX_IDENTITIES: Final = 500
 MAX_KEYS: Final = 50  # of one identity
 MAX_STACKS: Final = 200
+MAX_SERVICES: Final = 200
 MAX_HOSTS: Final = 100
 MAX_OWNERS: Final = 20  # of one identity
 _OWNER: Final = re.compile(r"[a-z0-9]([a-z0-9_.-]{0,38}[a-z0-9])?")
@@ -76,9 +79,9 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
     """Create an identity, or change the fields that the command gives."""
     old: Identity | None = view.tables[Identity].get(command.name)
     base = old or _create(view, command)
-    role = command.role or base.role
-    stacks = command.stacks if command.stacks is not None else () if role == "admin" else base.stacks
-    new = replace(base, role=role, stacks=tuple(sorted(set(stacks))), expires=command.expires or base.expires)
+    new = replace(base, role=command.role or base.role, expires=command.expires or base.expires)
+    new = _set_scope(new, command)
+    _check_services(new)
     _check_stacks(new)
     if command.owner:
         new = replace(new, owners=_add_owner(new.owners, command.owner), suspended=False)
@@ -103,6 +106,7 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
         for stack in new.stacks
         if new.role == "deployer" and get_policy(view, stack) is None
     ]
+    warnings += list_identity_warnings(view, new)
     if new == old:
         return IdentityChange(warnings=tuple(warnings))
     # Writing the trust row too keeps a concurrent change from taking or revoking the same key.
@@ -192,14 +196,40 @@ def _create(view: View, command: SetIdentity) -> Identity:
     return Identity(id=command.name, role=command.role, expires=command.expires)
 
 
+def _set_scope(identity: Identity, command: SetIdentity) -> Identity:
+    def choose(given: tuple[str, ...] | None, stored: tuple[str, ...], *, is_reset: bool) -> tuple[str, ...]:
+        return tuple(sorted(set(given))) if given is not None else () if is_reset else stored
+
+    stacks = choose(command.stacks, identity.stacks, is_reset=identity.is_admin or bool(command.services))
+    services = choose(command.services, identity.services, is_reset=identity.is_admin or bool(command.stacks))
+    is_new_list = command.services is not None or not services
+    privileged = choose(command.privileged_services, identity.privileged_services, is_reset=is_new_list)
+    return replace(identity, stacks=stacks, services=services, privileged_services=privileged)
+
+
+def _check_services(identity: Identity) -> None:
+    if identity.services and identity.stacks:
+        raise UserError("an identity has either stacks or services: declare one identity for each")
+    if len(identity.services) > MAX_SERVICES:
+        raise UserError(f"an identity has at most {MAX_SERVICES} services")
+    for name in identity.services:
+        if not _STACK.fullmatch(name):
+            raise UserError(f"{name[:70]!r} is not the name of a service; patterns are not supported")
+    for name in identity.privileged_services:
+        if identity.role != "deployer" or name not in identity.services:
+            raise UserError(f"the privileged service {name[:70]!r} must be one of a deployer's services")
+
+
 def _check_stacks(identity: Identity) -> None:
     stacks = identity.stacks
     if identity.is_admin:
-        if stacks:
-            raise UserError("an admin has root access to all hosts, and cannot be limited to stacks")
+        if stacks or identity.services:
+            raise UserError(
+                "an admin has root access to all hosts, and cannot be limited to stacks or services"
+            )
         return
-    if not 1 <= len(stacks) <= MAX_STACKS:
-        raise UserError(f"a {identity.role} needs between 1 and {MAX_STACKS} stacks")
+    if not identity.services and not 1 <= len(stacks) <= MAX_STACKS:
+        raise UserError(f"a {identity.role} needs between 1 and {MAX_STACKS} stacks, or services")
     if ALL_STACKS in stacks:
         if identity.role != "viewer" or len(stacks) > 1:
             raise UserError(
@@ -283,6 +313,8 @@ def _describe(old: Identity | None, new: Identity) -> tuple[str, ...]:
     pairs = (
         ("role", old.role, new.role),
         ("stacks", ", ".join(old.stacks) or "none", ", ".join(new.stacks) or "none"),
+        ("services", ", ".join(old.services) or "none", ", ".join(new.services) or "none"),
+        ("privileged services", *(", ".join(one.privileged_services) or "none" for one in (old, new))),
         ("expires", format_time(old.expires), format_time(new.expires)),
         ("owners", ", ".join(old.owners) or "none", ", ".join(new.owners) or "none"),
     )

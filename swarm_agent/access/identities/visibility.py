@@ -3,6 +3,7 @@
 Rules:
 
 1. A service, network, secret, config or stack is visible if its stack is one of the identity's.
+   A service is also visible if the identity names it.
 2. Tasks and revisions follow their service, and contents their secret or config. The tasks of named stacks
    do not name the program that holds a port.
 3. A network, secret or config that a visible service uses, or that the stack's policy lists, is *shared*:
@@ -12,6 +13,7 @@ Rules:
 6. A viewer's rows lack what ``redaction`` hides, and all data of secrets and configs.
 7. The certificates of a visible service's host names and their issuers are visible without keys.
 8. An uploaded image is visible if it is below ``swarm.internal/STACK``, or if the stack's policy lists it.
+   So are those in the repositories of a named service.
 9. The deployments of named stacks lack the addresses of their clients, and the names of admins.
 10. A host path is visible if a visible service uses it.
 11. Every other kind of row is invisible.
@@ -26,6 +28,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access.identities import redaction
 from swarm_agent.access.policy.references import find_uploading_stack, list_certificates
+from swarm_agent.access.policy.release_rules import list_repositories
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.labels.http_routes import list_claims
 from swarm_agent.core.objects.labels.options import ENCRYPTED, RECOMMENDED_DEFAULTS
@@ -62,10 +65,11 @@ class ReadScope(NamedTuple):
 
     stacks: frozenset[str]
     is_viewer: bool
+    services: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, identity: Identity) -> ReadScope:
-        return cls(frozenset(identity.stacks), identity.role != "deployer")
+        return cls(frozenset(identity.stacks), identity.role != "deployer", frozenset(identity.services))
 
     def covers(self, stack: str | None) -> bool:
         return ALL_STACKS in self.stacks or stack in self.stacks
@@ -73,10 +77,17 @@ class ReadScope(NamedTuple):
     def owns(self, labels: Mapping[str, str] | None) -> bool:
         return self.covers((labels or {}).get(STACK_LABEL))
 
+    def has_service(self, name: str | None, labels: Mapping[str, str] | None) -> bool:
+        return name in self.services or self.owns(labels)
+
 
 def select_rows(store: Store, scope: ReadScope) -> Iterator[Record]:
     """Yield the visible rows. Those that ``redact_row`` has a rule for still have to pass it."""
-    services = [service for service in store.services.all() if scope.owns(service.spec.labels)]
+    services = [
+        service
+        for service in store.services.all()
+        if scope.has_service(service.spec.name, service.spec.labels)
+    ]
     revisions = [r for id_ in _list_service_ids(store, scope, services) for r in _list_history(store, id_)]
     volumes = _find_volumes(store, scope, services)
     ids, names = {s.id for s in services}, {s.spec.name or "" for s in services}
@@ -91,10 +102,10 @@ def select_rows(store: Store, scope: ReadScope) -> Iterator[Record]:
     policies = [policy for policy in store.tables[StackPolicy].all() if scope.covers(policy.id)]
     yield from policies
     listed = {name for policy in policies for name in policy.spec.images}
+    released = {name for one in services if scope.services for name in list_repositories(one.spec)}
     for image in store.images.all():
-        if scope.covers(find_uploading_stack(image.repository)) or listed.intersection(
-            scopes(image.repository)
-        ):
+        is_listed = image.repository in released or listed.intersection(scopes(image.repository))
+        if is_listed or scope.covers(find_uploading_stack(image.repository)):
             yield image
     yield from (volume for volume in store.volumes.all() if volume.id in volumes)
     for path in store.tables[HostPath].all():
@@ -143,7 +154,8 @@ def _list_service_ids(store: Store, scope: ReadScope, services: list[Service]) -
     yield from (service.id for service in services)
     for id_ in store.tasks.keys("service"):
         if store.services.get(id_) is None and all(
-            scope.owns(task.service_labels) for task in store.tasks.by("service", id_)
+            scope.has_service(task.service_name, task.service_labels)
+            for task in store.tasks.by("service", id_)
         ):
             yield id_
 

@@ -1,6 +1,7 @@
 """Admits or refuses a client's writes. Every change that a client asks for passes through ``admit``.
 
 1. A deployer writes only rows of its own restricted stacks, and only kinds of rows that have an owner.
+   A deployer of named services passes ``releases`` instead.
 2. An object of a restricted stack passes ``field_rules`` as a whole, whoever writes it.
 3. No other object uses a name that is reserved to a restricted stack (``list_trespasses``).
 4. A restricted stack does not grow beyond its quota.
@@ -19,7 +20,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.access.policy import field_rules, label_rules, quota
+from swarm_agent.access.policy import field_rules, label_rules, quota, releases
 from swarm_agent.access.policy.references import check_image, find_uploading_stack
 from swarm_agent.access.policy.walk import Scope, walk
 from swarm_agent.core.control.slot_volumes import find_service
@@ -32,6 +33,7 @@ from swarm_agent.core.objects.labels.options import PREFIX, SOCKET_LABEL, wants_
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import list_file_volumes
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, TaskTemplate
+from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import (
@@ -61,12 +63,16 @@ _REFUSED = "refused by a stack policy"
 _SECRET_LABELS = tuple(f"{volume_options.PREFIX}backup.{key}" for key in ("secret", "env-secret"))
 
 
-def admit(store: Store, groups: Sequence[Group], stacks: Collection[str] | None = None) -> tuple[Group, ...]:
-    """Return the groups to propose. ``stacks``: those of the deployer who writes; None for an admin.
+def admit(store: Store, groups: Sequence[Group], deployer: Identity | None = None) -> tuple[Group, ...]:
+    """Return the groups to propose. ``deployer``: who writes; None for an admin.
 
     Raises:
         PermissionDenied: with the rules that the result would violate.
     """
+    stacks = deployer.stacks if deployer is not None and not deployer.services else None
+    if deployer is not None and deployer.services:
+        for group in groups:
+            _check_release(store, group, deployer)
     if stacks is None and not len(store.tables[StackPolicy]):
         return tuple(groups)
     return tuple(_admit_group(store, group, stacks) for group in groups)
@@ -158,6 +164,13 @@ def describe_violations(heading: str, violations: Sequence[str]) -> str:
         return f"{heading}: {violations[0]}"
     more = [f"and {len(violations) - MAX_SHOWN} more"] if len(violations) > MAX_SHOWN else []
     return "\n  ".join([f"{heading}:", *violations[:MAX_SHOWN], *more])
+
+
+def _check_release(store: Store, group: Group, deployer: Identity) -> None:
+    after = PendingView(store)
+    rows = [row for pair in _apply(after, group) for row in pair if row is not None]
+    if violations := releases.list_violations(store, after, deployer, rows):
+        raise PermissionDenied(describe_violations(releases.describe_refusal(deployer), violations))
 
 
 def _admit_group(store: Store, group: Group, stacks: Collection[str] | None) -> Group:

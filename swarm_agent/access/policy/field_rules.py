@@ -134,8 +134,12 @@ def _check_capability(scope: Scope, name: str) -> Iterator[str]:  # noqa: ARG001
         yield f"{name} is not one of Docker's default capabilities"
 
 
+def is_default_profile(profile: dict[str, Any]) -> bool:
+    return not any(value and (key, value) != ("Mode", "default") for key, value in profile.items())
+
+
 def _check_profile(scope: Scope, profile: dict[str, Any]) -> Iterator[str]:  # noqa: ARG001
-    if any(value and (key, value) != ("Mode", "default") for key, value in profile.items()):
+    if not is_default_profile(profile):
         yield "only the default profile is allowed"
 
 

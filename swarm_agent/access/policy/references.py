@@ -27,9 +27,16 @@ def list_certificates(policy: PolicySpec) -> list[str]:
     return [name] if source == "secret" else []
 
 
-def check_image(scope: Scope, image: str) -> Iterator[str]:
+def is_like_an_id(image: str) -> bool:
+    """Return whether a reference is malformed, or may select any image that an engine has."""
     parsed = parse_image(image)
-    if parsed is None or (_LIKE_AN_ID.fullmatch(parsed.name) and (parsed.name == "sha256" or not parsed.tag)):
+    if parsed is None:
+        return True
+    return bool(_LIKE_AN_ID.fullmatch(parsed.name)) and (parsed.name == "sha256" or not parsed.tag)
+
+
+def check_image(scope: Scope, image: str) -> Iterator[str]:
+    if is_like_an_id(image):
         yield "name the image by its repository and tag, not by an id"
     elif not {f"{UPLOAD_DOMAIN}/{scope.stack}", *scope.allowed.images}.intersection(scopes(image)):
         yield f"{repository(image)} is not in the policy's images"

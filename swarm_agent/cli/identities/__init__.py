@@ -41,7 +41,7 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
             (
                 one["Name"],
                 one["Role"],
-                ",".join(one["Stacks"]) or "-",
+                ",".join(one["Stacks"] or [f"service:{name}" for name in one.get("Services", ())]) or "-",
                 len(one["Keys"]),
                 _format_time(one["Expires"]) + (" (expired)" if one["Expired"] else ""),
                 _format_state(one),
@@ -53,6 +53,8 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
 
 def set_(path: str, arguments: argparse.Namespace) -> None:
     body = {"Role": arguments.role, "Stacks": arguments.stack, "Expires": arguments.expires}
+    lists = {"Services": arguments.service, "PrivilegedServices": arguments.privileged_service}
+    body |= {field: names for field, names in lists.items() if names}  # 0.12 refuses the fields
     if arguments.ssh_key is not None:
         body["SSHKeys"] = [line for file in arguments.ssh_key for line in _read_keys(file)]
     _print_result(call(path, "POST", _locate(arguments), body), f"{arguments.name} is unchanged")
@@ -148,6 +150,20 @@ def register(commands: Any) -> None:
         action="append",
         metavar="STACK",
         help="a stack that it may use; can be repeated. For a viewer, '*' means all stacks",
+    )
+    setting.add_argument(
+        "--service",
+        action="append",
+        metavar="SERVICE",
+        help="a service that it may release or read, in place of stacks; can be repeated. They replace all "
+        "of its services, including the privileged ones",
+    )
+    setting.add_argument(
+        "--privileged-service",
+        action="append",
+        metavar="SERVICE",
+        help="one of its services that may get a new image although that gives root access to the host; can "
+        "be repeated",
     )
     setting.add_argument(
         "--expires",

@@ -32,13 +32,14 @@ class RouteClass(enum.Enum):
 
     VIEWER = "any role"
     VIEWER_OF_ALL = f"the role admin, or viewer with the stacks {ALL_STACKS}"
-    DEPLOYER = "the role deployer"
+    RELEASER = "the role deployer"  # of stacks or of named services
+    DEPLOYER = "the role deployer with a stack"
     ADMIN = "the role admin"
 
 
 ENGINE, NODE, MANAGER, LEADER = Where.ENGINE, Where.NODE, Where.MANAGER, Where.LEADER
 VIEWER, VIEWER_OF_ALL = RouteClass.VIEWER, RouteClass.VIEWER_OF_ALL
-DEPLOYER, ADMIN = RouteClass.DEPLOYER, RouteClass.ADMIN
+RELEASER, DEPLOYER, ADMIN = RouteClass.RELEASER, RouteClass.DEPLOYER, RouteClass.ADMIN
 
 
 class ApiRoute(NamedTuple):

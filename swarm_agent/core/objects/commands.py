@@ -338,6 +338,8 @@ class SetIdentity(Command, frozen=True):
     expires: int = 0
     ssh_keys: tuple[IdentityKey, ...] | None = None
     owner: str = ""  # level 15: the inventory that declares it
+    services: tuple[str, ...] | None = None  # level 15, like the next
+    privileged_services: tuple[str, ...] | None = None
 
 
 class WithdrawIdentity(Command, frozen=True):

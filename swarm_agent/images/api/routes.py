@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 from swarm_agent.core.api.routes import LOGIN
-from swarm_agent.core.api.routing import DEPLOYER, ENGINE, LEADER, MANAGER, VIEWER, ManagerModule, route
+from swarm_agent.core.api.routing import (
+    DEPLOYER,
+    ENGINE,
+    LEADER,
+    MANAGER,
+    RELEASER,
+    VIEWER,
+    ManagerModule,
+    route,
+)
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.images.api import distribution
 
@@ -11,7 +20,7 @@ image_views = ManagerModule("images.api.image_views")
 images = ManagerModule("images.api.images")
 
 ROUTES = (
-    route(ENGINE, DEPLOYER, "GET /distribution/{id}/json", distribution.inspect,
+    route(ENGINE, RELEASER, "GET /distribution/{id}/json", distribution.inspect,
           "Get an image's digest and platforms from its registry, or from the managers", Json, headers=LOGIN),
     route(MANAGER, VIEWER, "GET /swarm-agent/images", images.list_,
           "List the stored images", [image_views.StoredImageView]),

@@ -5,10 +5,12 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.access.api.route_classes import require
 from swarm_agent.access.identities.request_limits import check_spec
 from swarm_agent.access.policy.admission import check_ownership
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.query import flag
+from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.control import filled_values
 from swarm_agent.core.http.server import Request, Response, json_response
 from swarm_agent.core.objects import features
@@ -43,7 +45,10 @@ async def complete_service(backend: Reader, request: Request) -> Response:
     """
     spec = await request.parse_body(lambda body: normalise(parse_json(body), ServiceSpec))
     if request.identity is not None and not request.identity.is_admin:
-        check_ownership(backend.store, spec.labels.get(STACK_LABEL, ""), request.identity.stacks)
+        if not request.identity.services:
+            check_ownership(backend.store, spec.labels.get(STACK_LABEL, ""), request.identity.stacks)
+        elif find_stored(backend.store, spec) is None:
+            require(request.identity, RouteClass.DEPLOYER, f"creating service {spec.name}")
         check_spec(spec)
     await backend.staleness()  # waits for recent writes
     stored = find_stored(backend.store, spec)

@@ -3,7 +3,17 @@
 from __future__ import annotations
 
 from swarm_agent.core.api.routes import LOGS, REPLACE, STREAM
-from swarm_agent.core.api.routing import ADMIN, DEPLOYER, LEADER, MANAGER, NODE, VIEWER, ManagerModule, route
+from swarm_agent.core.api.routing import (
+    ADMIN,
+    DEPLOYER,
+    LEADER,
+    MANAGER,
+    NODE,
+    RELEASER,
+    VIEWER,
+    ManagerModule,
+    route,
+)
 from swarm_agent.core.objects.spec import specs
 
 abandon_writes = ManagerModule("stacks.api.abandon_writes")
@@ -30,17 +40,17 @@ ROUTES = (
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/plan", services_plan.parse,
           "Find the order and the conflicts of changes to several services and stacks",
           succession.ServicesPlan, takes=services_plan.ServicesPlanRequest),
-    route(LEADER, DEPLOYER, "POST /swarm-agent/services/control", service_control.parse,
+    route(LEADER, RELEASER, "POST /swarm-agent/services/control", service_control.parse,
           "Stop, start, restart or scale services", service_control.ControlledView,
           takes=service_control.ControlRequest),
-    route(MANAGER, DEPLOYER, "POST /swarm-agent/services/control/progress", control_progress.show_progress,
+    route(MANAGER, RELEASER, "POST /swarm-agent/services/control/progress", control_progress.show_progress,
           "Get the outcome of stopping, starting, restarting or scaling",
           control_progress.ControlProgressView,
           takes=control_progress.AwaitedControl, query=("log",)),
     route(MANAGER, VIEWER, "GET /swarm-agent/progress", progress.of_services,
           "Get the convergence progress of services", [stack_views.ProgressView],
           query=("services", "revision", "run", "log")),
-    route(MANAGER, DEPLOYER, "POST /swarm-agent/service-defaults", filled_services.complete_service,
+    route(MANAGER, RELEASER, "POST /swarm-agent/service-defaults", filled_services.complete_service,
           "Add the defaults that 0.12 or earlier stored in a service to its new spec", specs.ServiceSpec,
           takes=specs.ServiceSpec, query=("partial",)),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
@@ -69,9 +79,9 @@ ROUTES = (
           "List the volumes that may be deleted with a stack", stack_volumes.StackVolumesView),
     route(LEADER, DEPLOYER, "DELETE /swarm-agent/stacks/{id}", stacks.parse_remove,
           "Remove a stack, except for its volumes", stack_views.StackRemovedView, dry_run=True),
-    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/recover", recovery_writes.parse_recover,
+    route(LEADER, RELEASER, "POST /swarm-agent/services/{id}/recover", recovery_writes.parse_recover,
           "Repeat the failed release of a service", stack_views.RecoveredView, query=("plan",)),
-    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/abandon", abandon_writes.parse_abandon,
+    route(LEADER, RELEASER, "POST /swarm-agent/services/{id}/abandon", abandon_writes.parse_abandon,
           "Start no further task of a job's run", stack_views.AbandonedView, query=("run",)),
     route(LEADER, DEPLOYER, "POST /swarm-agent/plan", plans.parse_plan,
           "Preview a service's creation or update", stack_views.PlanView, takes=specs.ServiceSpec),

@@ -50,6 +50,13 @@ class Clients:
             key = IdentityKey(fingerprint=name)
             backend.put(Identity(id=name, role=role, stacks=stacks, expires=EXPIRES, keys=(key,)))
 
+    def add_releaser(self, *services, **more):
+        """Add the identity ``ci``, a deployer of these services."""
+        keys = (IdentityKey(fingerprint="ci"),)
+        self.backend.put(
+            Identity(id="ci", role="deployer", services=services, expires=EXPIRES, keys=keys, **more)
+        )
+
     @contextlib.asynccontextmanager
     async def open(self, name, method, target, body=None, headers="Connection: close\r\n"):
         ours, theirs = socket.socketpair()

@@ -33,8 +33,8 @@ async def run_docker(*words):
     return done.returncode, done.stdout + done.stderr
 
 
-def with_context(tmp_path, monkeypatch, role, story):
-    """Run ``story`` with the Docker context ``prod``, for an identity of the stack ``shop``."""
+def with_context(tmp_path, monkeypatch, role, story, scope="--stack shop"):
+    """Run ``story`` with the Docker context ``prod``, by default for an identity of the stack ``shop``."""
 
     async def prepare(home):
         for name in [
@@ -49,7 +49,7 @@ def with_context(tmp_path, monkeypatch, role, story):
         home.backend.describe_tls_port = access.describe
         try:
             for words in (
-                f"set person --role {role} --stack shop --expires 1h",
+                f"set person --role {role} {scope} --expires 2099-01-01",
                 f"issue person --address 127.0.0.1 --output {tmp_path}/person.zip",
             ):
                 await asyncio.to_thread(cli.main, ["--socket", home.path, "identity", *words.split()])
@@ -192,3 +192,90 @@ def test_deployer_with_the_docker_cli_and_a_module(tmp_path, monkeypatch, capsys
         assert (code, "Removing service shop_api" in output) == (0, True), output
 
     with_context(tmp_path, monkeypatch, "deployer", story)
+
+
+async def keep_settling(backend):
+    """Let tasks start and time pass, so that a client's wait ends."""
+    while True:
+        later = backend.now() + 10**9
+        backend.now = lambda now=later: now
+        backend.settle()
+        await asyncio.sleep(0.02)
+
+
+def test_deployer_of_services_with_each_client(tmp_path, monkeypatch, capsys):
+    task = {
+        "name": "web",
+        "env": {"B": "1", "A": "2"},
+        "networks": ["proxy"],
+        "secrets": [{"secret_name": "token"}, {"secret_name": "key"}],
+        "configs": [{"config_name": "conf", "filename": "/conf"}],
+        "mounts": [{"source": "zz", "target": "/z", "type": "volume"}, {"source": "/srv/a", "target": "/a"}],
+        "publish": [{"published_port": 8080, "target_port": 80}],
+        "healthcheck": {"test": ["CMD", "true"], "interval": "5s"},
+        "limits": {"memory": "100M"},
+        "update_config": {"failure_action": "rollback"},
+        "labels": {"tier": "front"},
+        "wait_timeout": 60,
+    }
+
+    async def story(home):
+        settling = asyncio.create_task(keep_settling(home.backend))
+        try:
+            await release(home)
+        finally:
+            settling.cancel()
+
+    async def release(home):
+        async def run(module, /, socket=DEFAULT_SOCKET, **options):
+            return await asyncio.to_thread(run_module, capsys, socket, module, **options)
+
+        for module, name in (("swarm_secret", "token"), ("swarm_secret", "key"), ("swarm_config", "conf")):
+            await run(module, home.path, name=name, data="x")
+        for more in ({}, {"exclusive": True}):
+            result = await run("swarm_service", home.path, image="example/web:1", **task, **more)
+            assert not result.get("failed"), result
+            for options, changed in (
+                ({"image": "example/web:1"}, False),
+                ({"image": "example/web:2", "check": True}, True),
+                ({"image": "example/web:2"}, True),
+                ({"image": "example/web:2", "replicas": 2}, True),
+            ):
+                result = await run("swarm_service", context="prod", **(task | more | options))
+                assert (result.get("msg"), result["changed"]) == (None, changed), (options, result)
+                assert not [one for one in result["warnings"] if "secret" in one or "admin" in one]
+            await run("swarm_service", home.path, name="web", replicas=1)
+        result = await run("swarm_service", context="prod", **task | {"image": "example/web:2", "user": "0"})
+        assert "TaskTemplate.ContainerSpec.User: only an admin" in result["msg"]
+        result = await run("swarm_service", context="prod", name="other", image="example/web:2")
+        assert "only these services: web" in result["msg"]
+        for command, code, expected in (
+            ("service update --quiet --image example/web:3 web", 0, "web"),
+            ("service rollback --detach web", 0, "web"),
+            ("service scale --detach web=2", 0, "web scaled to 2"),
+            ("service update --detach --force web", 0, "web"),
+            ("service ps web", 0, "web.1"),
+            ("service logs web", 0, ""),
+            ("service update --detach --env-add A=c web", 1, "ContainerSpec.Env: only an admin"),
+            ("service update --detach --image example/other web", 1, "another repository"),
+            ("service rm web", 1, "only these services"),
+            ("service logs shop_web", 1, "no such task or service"),
+        ):
+            result = await run_docker("--context", "prod", *command.split())
+            assert (result[0], expected in result[1]) == (code, True), result
+        for command in (
+            "identity ls",
+            "revisions web",
+            "why web",
+            "status",
+            "logs web",
+            "rollback web --to 1",
+            "scale web=1",
+            "restart web",
+            "stop web",
+            "start web",
+        ):
+            await asyncio.to_thread(cli.main, ["--context", "prod", *command.split()])
+            assert "shop" not in capsys.readouterr().out
+
+    with_context(tmp_path, monkeypatch, "deployer", story, "--service web")

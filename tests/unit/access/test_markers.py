@@ -113,21 +113,24 @@ def list_calls(store, method, path, stack):
 def find_markers(store, name):
     trust = store.cluster
     markers = [ADMIN, trust.join_tokens.worker, trust.join_tokens.manager, "PRIVATE KEY"]
-    secret = {"viewer": [FOREIGN, HIDDEN], "deployer": [FOREIGN], "auditor": [HIDDEN]}[name]
+    secret = {"viewer": [FOREIGN, HIDDEN], "deployer": [FOREIGN], "auditor": [HIDDEN], "ci": [FOREIGN]}[name]
     for value in secret:
         markers += [value, encode(value), hashlib.sha256(value.encode()).hexdigest()]
-    if name != "deployer":  # digests of the environment
+    if name == "ci":  # the contents of the secret and the config
+        markers += [encode(HIDDEN), hashlib.sha256(HIDDEN.encode()).hexdigest()]
+    elif name != "deployer":  # digests of the environment
         markers += list(store.revisions.rows)
     if name == "auditor":
         markers += [f"={FOREIGN}", f'["{FOREIGN}"]', f"fails: {FOREIGN}", encode(FOREIGN)]
     return markers
 
 
-@pytest.mark.parametrize("name", ["viewer", "deployer", "auditor"])
+@pytest.mark.parametrize("name", ["viewer", "deployer", "auditor", "ci"])
 def test_no_response_contains_a_marker(tmp_path, name):
     async def story(home):
         await plant_markers(home, tmp_path)
         store, clients = home.backend.store, Clients(home.backend)
+        clients.add_releaser("shop_web")
         identity, markers = store.tables[Identity].get(name), find_markers(store, name)
         before = [row for table in store.tables.values() for row in table.all()]
         home.engine.calls.clear()
@@ -155,12 +158,12 @@ def test_no_response_contains_a_marker(tmp_path, name):
         for method, target in UNLISTED:
             assert (await clients.call(name, method, target))[0] == 403, target
         readable = {r for r in ALL_ROUTES if CLASSES[r] is RouteClass.VIEWER}
-        assert readable - served == set(), "these routes never showed anything"
-        expected = (
-            {"GET /info", "GET /distribution/shop/web%3A1/json"} if name == "deployer" else {"GET /info"}
-        )
+        assert name == "ci" or readable - served == set(), "these routes never showed anything"
+        assert ("GET", "/services/{id}/logs") in served
+        deploys = name in ("deployer", "ci")
+        expected = {"GET /info", "GET /distribution/shop/web%3A1/json"} if deploys else {"GET /info"}
         assert {re.sub(r"/v[\d.]+/", "/", call) for call in home.engine.asked()} == expected
-        foreign = [row for row in before if name != "deployer" or FOREIGN in repr(row)]
+        foreign = [row for row in before if not deploys or FOREIGN in repr(row)]
         assert [row for row in foreign if store.tables[type(row)].get(row.id) != row] == []
 
     play(tmp_path, story)

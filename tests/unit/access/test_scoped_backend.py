@@ -28,7 +28,7 @@ def find_function(serve):
 def test_handlers_for_other_roles_than_admin_take_a_reader():
     """mypy checks each handler against its annotation, but cannot follow the table of routes."""
     for call, route in {(one.method, one.path): one for one in (*ROUTES, *RESTRICTED_ROUTES)}.items():
-        needed = find_function(route.serve).__annotations__["backend"]
+        needed = next(iter(find_function(route.serve).__annotations__.values()))
         assert needed == "Reader" or route.access is RouteClass.ADMIN, call
 
 

@@ -11,7 +11,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
@@ -27,6 +27,7 @@ from swarm_agent.core.control.changes import (
 from swarm_agent.core.http.server import Response
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
+from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.records import Config, Content, Network, Node, Secret, Service
 from swarm_agent.core.store import Group, Store, View
 
@@ -63,10 +64,8 @@ class Rule(Generic[R]):
 class WritePolicy(Protocol):
     """Decides what may be written at all. Both methods raise PermissionDenied."""
 
-    def admit(
-        self, store: Store, groups: Sequence[Group], stacks: Collection[str] | None
-    ) -> tuple[Group, ...]:
-        """Return the groups to propose. ``stacks``: those of the deployer who writes; None for an admin."""
+    def admit(self, store: Store, groups: Sequence[Group], deployer: Identity | None) -> tuple[Group, ...]:
+        """Return the groups to propose. ``deployer``: who writes; None for an admin."""
 
     def check_row(self, view: View, row: Service | Network) -> None: ...
 

@@ -69,7 +69,7 @@ class ActingLeader:
     def __init__(self, backend: Leader, by: str, identity: Identity | None = None, account: str = "") -> None:
         self._backend = backend
         self._by = by
-        self._stacks = None if identity is None else identity.stacks
+        self._deployer = identity
         self.admission = backend.admission
         self._surveys = [begin(backend) for begin in self.admission.surveys]
         self.author = DeploymentAuthor(
@@ -95,7 +95,7 @@ class ActingLeader:
 
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         for policy in self.admission.policies:
-            groups = policy.admit(self._backend.store, groups, self._stacks)
+            groups = policy.admit(self._backend.store, groups, self._deployer)
         return groups
 
     async def survey(self, specs: Sequence[ServiceSpec]) -> bool:

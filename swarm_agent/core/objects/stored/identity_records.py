@@ -39,6 +39,9 @@ class Identity(Record, frozen=True, kw_only=True, tag="identity"):
 
     role: IdentityRole
     stacks: tuple[str, ...] = ()  # sorted; an admin has none
+    # Level 15. Sorted names in place of stacks, and those of them that may have access to their hosts.
+    services: tuple[str, ...] = ()
+    privileged_services: tuple[str, ...] = ()
     expires: int
     keys: tuple[IdentityKey, ...] = ()  # the active ones
     # Level 15, but a recovery writes it at any level. The previous release refuses these keys too.

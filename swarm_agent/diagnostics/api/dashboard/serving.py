@@ -185,7 +185,7 @@ async def kept_alive(messages: AsyncGenerator[str, None]) -> AsyncGenerator[str,
 
 def is_read_only(request: Request) -> bool:
     """Whether the proxy or the role refuses actions. This only changes how they are shown."""
-    is_viewer = request.identity is not None and request.identity.role == "viewer"
+    is_viewer = request.identity is not None and not is_allowed(request.identity, RouteClass.DEPLOYER)
     return is_viewer or bool(request.header("Swarm-Read-Only"))
 
 

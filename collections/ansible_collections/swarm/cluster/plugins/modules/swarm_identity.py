@@ -10,8 +10,9 @@ module: swarm_identity
 short_description: Manage identities with limited, revocable access to the swarm
 version_added: 0.6.0
 description:
-  - An identity has a role, stacks, an expiry and keys. C(swarmctl identity issue) makes its client
-    certificates, which this module leaves alone unless it suspends, revokes or removes the identity.
+  - An identity has a role, stacks or services, an expiry and keys. C(swarmctl identity issue) makes its
+    client certificates, which this module leaves alone unless it suspends, revokes or removes the
+    identity.
   - A revoked SSH key stays revoked. Declaring it only causes a warning.
   - Must run on a manager, or with an admin's O(context).
 extends_documentation_fragment:
@@ -42,6 +43,21 @@ options:
     description: Names of its stacks. A viewer may have V(*) for all, and an admin has none.
     type: list
     elements: str
+  services:
+    description:
+      - Names of its services, in place of O(stacks). They need not exist yet.
+      - A deployer may change their images within the present repositories, scale, restart and roll them back.
+    type: list
+    elements: str
+    version_added: 0.13.0
+  privileged_services:
+    description:
+      - Those of O(services) that may get a new image although they have Docker's socket, a system path, a
+        device, a host's namespace or added privileges. This makes the identity root on their hosts.
+      - With O(services), the default is none.
+    type: list
+    elements: str
+    version_added: 0.13.0
   expires:
     description: A date, which means its start in UTC, or an RFC 3339 time. Required for a new identity.
     type: str
@@ -78,6 +94,14 @@ EXAMPLES = r"""
     stacks: [shop]
     expires: "2030-06-30"
     ssh_keys: ["{{ lookup('ansible.builtin.file', 'keys/support.pub') }}"]
+
+- name: Let a CI job release two services
+  swarm.cluster.swarm_identity:
+    name: ci
+    role: deployer
+    services: [web, worker]
+    expires: "2030-06-30"
+    ssh_keys: ["{{ lookup('ansible.builtin.file', 'keys/ci.pub') }}"]
 """
 
 RETURN = r"""
@@ -103,6 +127,8 @@ OPTIONS = {
     "state": {"type": "str", "choices": ["present", "revoked", "absent"]},
     "role": {"type": "str", "choices": ["viewer", "deployer", "admin"]},
     "stacks": {"type": "list", "elements": "str"},
+    "services": {"type": "list", "elements": "str"},
+    "privileged_services": {"type": "list", "elements": "str"},
     "expires": {"type": "str"},
     "ssh_keys": {"type": "list", "elements": "str", "no_log": False},
     "confirmed_keys": {"type": "list", "elements": "str", "no_log": False},
@@ -121,6 +147,7 @@ def list_wanted(params: dict[str, Any]) -> dict[str, dict[str, Any]]:
             raise _client.ApiError(f"identity {name}: {'; '.join(result.error_messages)}")
         options = result.validated_parameters
         wanted[str(name)] = {**options, "ssh_keys": options["ssh_keys"] or []}
+        wanted[str(name)]["privileged_services"] = options["privileged_services"] or []
     return wanted
 
 
@@ -142,6 +169,9 @@ def locate(name: str) -> str:
 def declare(client: _client.Client, name: str, options: dict[str, Any], found: Any, owner: str | None) -> Any:
     fields = {"Role": "role", "Stacks": "stacks", "Expires": "expires", "SSHKeys": "ssh_keys"}
     body = {field: options[key] for field, key in fields.items()}
+    for field, key in (("Services", "services"), ("PrivilegedServices", "privileged_services")):
+        if options[key] or (options[key] is not None and found and found.get(field)):  # 0.12 refuses them
+            body[field] = options[key]
     answer = client.change("POST", locate(name), body={**body, "Owner": owner} if owner else body)
     states = {key["Fingerprint"]: key.get("State", "active") for key in found["Keys"]} if found else {}
     # In check mode, the swarm has not resumed it, and would refuse the confirmation.
@@ -204,7 +234,12 @@ def settle(module: AnsibleModule) -> dict[str, Any]:
     shared = find_shared_keys(wanted)
     changes = []
     errors = [f"identity {name}: one of its SSH keys is also listed for {shared[name]}" for name in shared]
-    for name in (*(one for one in wanted if one not in shared), *withdrawn):
+    early = [name for name, options in wanted.items() if options["services"] and level < OWNER_LEVEL]
+    errors += [
+        f"identity {name}: services need feature level {OWNER_LEVEL}: run the playbook swarm.cluster.upgrade"
+        for name in early
+    ]
+    for name in (*(one for one in wanted if one not in (*shared, *early)), *withdrawn):
         try:
             answer = apply(client, name, wanted.get(name), found.get(name), owner)
         except _client.Unreachable:

@@ -90,8 +90,9 @@ argument_specs:
         type: dict
       swarm_identities:
         description: >-
-          Identities of API clients by name, each with C(role), C(stacks), C(expires), C(ssh_keys), C(confirmed_keys)
-          and C(state). An identity or SSH key that is deleted here is suspended; if this is unset, all stay.
+          Identities of API clients by name, each with C(role), C(stacks) or C(services), C(privileged_services),
+          C(expires), C(ssh_keys), C(confirmed_keys) and C(state).
+          An identity or SSH key that is deleted here is suspended; if this is unset, all stay.
         type: dict
       swarm_stack_policies:
         description: >-

@@ -278,7 +278,7 @@ def test_info_leaves_out_a_service_that_is_removed_meanwhile(swarm, monkeypatch)
     exchange = swarm.exchange
 
     def remove_first(method, url, *rest):
-        if "%2C" in url:
+        if "/progress" in url and "%2C" in url:
             swarm.sim.run(swarm.cluster.remove("db"))
         return exchange(method, url, *rest)
 

@@ -106,7 +106,7 @@ class VariableCheck:
     def _list_contradictions(self, implied: Variables) -> list[str]:
         """Single hosts may opt out of an implied setting, but not all that could serve the declaration."""
 
-        def list_values(hosts: Sequence[str], name: str) -> list[Any]:
+        def list_values(hosts: list[str], name: str) -> list[Any]:
             with contextlib.suppress(AnsibleError):  # a value may need facts
                 present = node_states.select_hosts(self._templar, self._variables, hosts)
                 return [self._evaluate(host, name, implied[name]) for host in present]

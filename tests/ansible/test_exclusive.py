@@ -7,10 +7,12 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _compare,
+    _declared_options,
     _exclusive,
     _maintenance,
     _service,
     _service_module,
+    _service_options,
     _stack_module,
 )
 
@@ -51,6 +53,18 @@ EVERYTHING = {
     "cap_add": ["NET_ADMIN"],
     "sysctls": {"net.core.somaxconn": "9"},
     "ulimits": ["nofile:9:9"],
+}
+
+# For the options that EVERYTHING lacks.
+SAMPLES = {
+    **dict.fromkeys(("replicas", "max_concurrent", "pids", "cpus", "retries", "max_attempts"), 1),
+    **dict.fromkeys(("max_failure_ratio", "read_only", "tty"), True),
+    **dict.fromkeys(("interval", "timeout", "start_period", "window", "delay", "monitor"), "1s"),
+    **dict.fromkeys(
+        ("stop_signal", "working_dir", "hostname", "condition", "failure_action", "endpoint_mode"), "a"
+    ),
+    **dict.fromkeys(("groups", "dns", "dns_options", "cap_drop"), ("192.0.2.1",)),
+    "preferences": [{"spread": "node.id"}],
 }
 
 
@@ -99,7 +113,9 @@ def test_omitted_options_return_to_the_defaults_of_a_new_service(swarm):
     swarm.run("swarm_network", name="back")
     declare(swarm, **EVERYTHING)
     assert not declare(swarm, **EVERYTHING)["changed"]
-    assert not swarm.declare("web:1")["changed"]
+    assert not swarm.declare("web:1", exclusive=False)["changed"]
+    named = re.search("omits (.*), which an earlier", swarm.declare("web:1")["msg"])[1].split(", ")
+    assert {name.partition(".")[0] for name in named} == set(EVERYTHING)
     predicted, result = declare(swarm, check=True), declare(swarm)
     assert (predicted["changes"], predicted["reset"]) == (result["changes"], result["reset"])
     assert {"Labels.team", "Mode.Replicated.Replicas", "EndpointSpec.Ports.80/tcp"} < set(result["reset"])
@@ -163,7 +179,7 @@ def test_pin_of_a_maintenance_is_kept(swarm):
     assert not declare(swarm)["changed"]
     assert declare(swarm, labels={"a": "b"}, placement={"constraints": ["node.role==manager"]})["reset"] == []
     spec = read_spec(swarm)
-    assert spec["Labels"] == {"a": "b", _maintenance.PIN_LABEL: node.id}
+    assert _declared_options.write(spec, None)["Labels"] == {"a": "b", _maintenance.PIN_LABEL: node.id}
     assert spec["TaskTemplate"]["Placement"]["Constraints"] == ["node.role==manager", f"node.id=={node.id}"]
 
 
@@ -202,7 +218,7 @@ def test_adoption_replaces_no_task(swarm):
     swarm.declare("web:1", secrets=KEY, labels={"a": "b"})
     tasks = list_tasks(swarm)
     result = declare(swarm, secrets=KEY, labels={"a": "b"})
-    assert (result["changes"], result["reset"], list_tasks(swarm)) == (["Labels"], [], tasks)
+    assert (result["changes"], result["reset"], list_tasks(swarm)) == ([], [], tasks)
 
 
 def test_new_secret_and_image_arrive_in_one_update(swarm):
@@ -226,24 +242,25 @@ def test_version_returns_after_a_rollback_to_a_revision(swarm):
         declare(swarm, secrets=KEY)
     call(swarm, "POST", "/swarm-agent/services/web/rollback", query="to=1")
     swarm.sleep(20)
-    assert "when the playbook's task for this service runs" in store_key(swarm, "second")["warnings"][0]
+    assert "from the next swarm_service task" in store_key(swarm, "second")["warnings"][0]
     assert (declare(swarm, secrets=KEY)["changed"], list_users(swarm)) == (True, {"web": 2})
 
 
-def test_stack_follows_external_secrets_on_request(swarm):
+def test_stack_follows_external_secrets_unless_it_declines(swarm):
     store_key(swarm, "first")
-    deploy(swarm)
-    assert "follow_external: true" in store_key(swarm, "second")["warnings"][0]
+    deploy(swarm, follow_external=False)
     assert not deploy(swarm)["changed"]
-    assert deploy(swarm, follow_external=True)["changes"] == ["update service shop_web"]
-    assert (list_users(swarm), deploy(swarm, follow_external=True)["changed"]) == ({"shop_web": 2}, False)
+    assert "the next swarm_stack task" in store_key(swarm, "second")["warnings"][0]
+    assert not deploy(swarm, follow_external=False)["changed"]
+    assert deploy(swarm)["changes"] == ["update service shop_web"]
+    assert (list_users(swarm), deploy(swarm)["changed"]) == ({"shop_web": 2}, False)
 
 
 @pytest.mark.parametrize("module", [_service_module.ServiceModule, _stack_module.StackModule])
 def test_check_mode_predicts_a_renewed_version(swarm, monkeypatch, module):
     def apply(**options):
         if module is _stack_module.StackModule:
-            return deploy(swarm, follow_external=True, **options)
+            return deploy(swarm, **options)
         return declare(swarm, secrets=KEY, **options)
 
     store_key(swarm, "first")
@@ -259,37 +276,79 @@ def test_check_mode_predicts_a_renewed_version(swarm, monkeypatch, module):
 
 
 @pytest.mark.parametrize("kind", ["secret", "config"])
-def test_services_that_stay_behind_are_named_in_every_run(swarm, kind):
-    def store(data, **options):
-        return swarm.run(f"swarm_{kind}", name="key", data=data, **options)
+def test_task_that_names_a_content_gives_its_service_the_current_one(swarm, kind):
+    def store(data):
+        return swarm.run(f"swarm_{kind}", name="key", data=data)
 
     store("first")
     mounted = {f"{kind}s": [{f"{kind}_name": "key"}]}
     swarm.declare("web:1", **mounted)
     swarm.declare("web:1", name="tracks", labels={f"swarm-agent.{kind}s": "track"}, **mounted)
-    assert store("first")["warnings"] == []
-    for result in (store("second", check=True), store("second"), swarm.sleep(1) or store("second")):
-        (warning,) = result["warnings"]
-        assert result["outdated_services"] == ["web"]
-        assert f"service web stays on version 1 of {kind} key" in warning
-        assert "exclusive: true" in warning
+    for data in ("second", "third"):
+        result = store(data)
+        assert (result["outdated_services"], result["warnings"]) == (["web"], [])
+        assert result["diff"]["after"]["updated services"] == ["tracks"]
+        assert swarm.declare(None, labels={"release": data})["changed"]
+        assert "service web stays on version" in store(data)["warnings"][0]
+        assert [swarm.declare(None, **mounted)["changed"] for _ in range(2)] == [True, False]
+        assert store(data)["outdated_services"] == []
 
 
-@pytest.mark.parametrize("kind", ["secret", "config"])
-def test_service_task_warns_while_it_keeps_an_older_version(swarm, kind):
-    def list_warnings(**options):
-        result = swarm.declare("web:1", **{f"{kind}s": [{f"{kind}_name": "key"}]}, **options)
-        return [text for text in result["warnings"] if "version" in text]
+def test_omitted_option_needs_a_choice_before_any_change(swarm):
+    swarm.declare("web:1", env={"DEBUG": "1"}, limits={"memory": "64M", "pids": 9})
+    before = read_spec(swarm)
+    message = swarm.declare("web:2", limits={"pids": 9})["msg"]
+    assert all(
+        text in message for text in ("omits env, limits.memory,", "exclusive: true", "exclusive: false")
+    )
+    assert read_spec(swarm) == before
+    assert swarm.declare("web:2", exclusive=False)["changes"] == ["TaskTemplate.ContainerSpec.Image"]
+    assert swarm.declare(None, user="7")["changes"] == ["TaskTemplate.ContainerSpec.User"]
+    assert "omits env, user," in swarm.declare("web:2", limits={"memory": "64M", "pids": 9})["msg"]
+    declare(swarm, "web:2")
+    assert not swarm.declare("web:2").get("failed")
 
-    swarm.run(f"swarm_{kind}", name="key", data="first")
-    assert list_warnings() == list_warnings() == list_warnings(force_update=True) == []
-    swarm.run(f"swarm_{kind}", name="key", data="second")
-    for options in ({}, {"check": True}, {"force_update": True}):
-        (warning,) = list_warnings(**options)
-        assert f"stays on an older version of {kind} key" in warning
-        assert "exclusive: true" in warning
-    assert list_warnings(labels={f"swarm-agent.{kind}s": "pin"}) == []
-    assert list_warnings(exclusive=True) == []
+
+def test_what_was_set_by_hand_counts_once_a_task_states_it(swarm):
+    swarm.declare("web:1")
+    update(swarm, lambda spec: _compare.apply(spec, [_compare.Assignment(("Labels", "team"), "a")]))
+    tasks = list_tasks(swarm)
+    assert swarm.declare("web:1").get("msg") is None
+    assert [swarm.declare("web:1", labels={"team": "a"})["changed"] for _ in range(2)] == [True, False]
+    assert ("omits labels," in swarm.declare("web:1")["msg"], list_tasks(swarm)) == (True, tasks)
+
+
+def test_job_without_a_record_stays_done_and_keeps_no_option_silently(swarm):
+    container = {"Image": "brief:1", "Env": ["A=1"]}
+    mode = {"ReplicatedJob": {"TotalCompletions": 2}}
+    call(
+        swarm,
+        "POST",
+        "/services/create",
+        {"Name": "web", "TaskTemplate": {"ContainerSpec": container}, "Mode": mode},
+    )
+    swarm.sleep(20)
+    assert swarm.declare("brief:1", mode="replicated-job", env={"A": "1"})["changed"] is False
+    assert "omits env, mode, which the service has" in swarm.declare("brief:1")["msg"]
+    result = swarm.declare("brief:1", env={"A": "2"}, exclusive=False)
+    assert result["diff"]["prepared"] == "job web runs again"
+    assert _declared_options.read(read_spec(swarm)) is None
+
+
+def test_every_option_has_its_field():
+    individual = {name.partition(".")[0] for name in _declared_options.OPTIONS.values() if "." in name}
+    names = {
+        f"{name}.{part}" if part else name
+        for name, option in _service_options.SPEC.items()
+        for part in (option["options"] if name in individual else [""])
+    }
+    assert names ^ set(_declared_options.OPTIONS.values()) == {"image", "mode", "env_files"}
+    for path, name in _declared_options.OPTIONS.items():
+        parent, _, part = name.rpartition(".")
+        if value := SAMPLES.get(part):
+            params = {parent: {part: value}} if parent else {name: value}
+            params["mode"] = "replicated-job" if "ReplicatedJob" in path else "replicated"
+            assert [one.path for one in _service.assignments(params, {"networks": {}})] == [path]
 
 
 def test_config_has_a_diff_by_lines(swarm):

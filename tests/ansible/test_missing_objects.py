@@ -53,12 +53,12 @@ def test_plan_of_a_stack_with_missing_external_objects_equals_its_deployment(swa
     web = {"image": "web:1", "networks": ["front"], "secrets": ["a", "b"], "configs": ["c"]}
     external = {key: {name: {"external": True} for name in web[key]} for key in web if key != "image"}
     compose = [{"services": {"web": web, "api": {"image": "web:2"}}, **external}]
-    predicted = swarm.deploy({}, compose=compose, follow_external=True, check=True)
+    predicted = swarm.deploy({}, compose=compose, check=True)
     assert "network front, secret a, secret b, config c" in predicted["warnings"][0]
     swarm.run("swarm_network", name="front")
     for kind, name in (("secret", "a"), ("secret", "b"), ("config", "c")):
         swarm.run(f"swarm_{kind}", name=name, data="content")
-    assert predicted["changes"] == swarm.deploy({}, compose=compose, follow_external=True)["changes"]
+    assert predicted["changes"] == swarm.deploy({}, compose=compose)["changes"]
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ COMMON = {"name": "x", "wait": False, "resolve_image": "never"}
 def test_service_keeps_addresses_until_publish_changes(tmp_path, capsys):
     async def scenario(home):
         modules = Modules(home, capsys)
-        run = functools.partial(modules.run, "swarm_service", image="a", **COMMON)
+        run = functools.partial(modules.run, "swarm_service", image="a", exclusive=False, **COMMON)
         more = [PRIVATE, PRIVATE | {"host_ip": "::1"}, {"target_port": 90, "host_ip": "127.0.0.1"}]
         both = {"82/tcp": f"{LOCAL} ::1/128", "30000/tcp": LOCAL}
         for options, expected in (

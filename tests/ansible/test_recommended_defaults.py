@@ -98,7 +98,7 @@ def test_start_first_ends_with_a_writable_mount(swarm, exclusive, policy):
 def test_partial_update_keeps_a_stated_order(swarm, order):
     images = [upload(swarm, 1), upload(swarm, 2)] if order == "stop-first" else ["web:1", "web:2"]
     declare_twice(swarm, images[0], labels=ROUTE, update_config={"order": order})
-    declare_twice(swarm, images[1])
+    declare_twice(swarm, images[1], exclusive=False)
     assert list_orders(swarm)[0] == order
 
 

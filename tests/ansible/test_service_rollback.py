@@ -13,7 +13,7 @@ def roll_back(swarm, **options):
 def test_second_rollback_does_not_undo_the_first(swarm):
     swarm.declare("web:1", replicas=2)
     assert "no previous specification" in roll_back(swarm)["msg"]
-    assert swarm.declare("crashes:1")["failed"]
+    assert "cannot converge" in swarm.declare("crashes:1", exclusive=False)["msg"]
     predicted = roll_back(swarm, check=True)
     assert predicted["diff"]["after"] == {"revision": 1, "image": "web:1"}
     for changed in (True, False):
@@ -24,7 +24,7 @@ def test_second_rollback_does_not_undo_the_first(swarm):
 
 def test_rollback_after_an_automatic_one_changes_nothing(swarm):
     swarm.declare("web:1", update_config={"failure_action": "rollback"})
-    assert swarm.declare("crashes:1")["failed"]
+    assert "cannot converge" in swarm.declare("crashes:1", exclusive=False)["msg"]
     result = roll_back(swarm)
     assert (result.get("msg"), result["changed"]) == (None, False)
 

@@ -118,10 +118,11 @@ def test_job_returns_its_output(run):
         assert (result["stdout"], result["stderr"]) == ("x" * 40000 + "\nend", "note\n")
         assert (result["truncated"], len(result["tasks"]), result["warnings"]) == (False, 1, [])
 
-    run("swarm_service", **{**job, "args": ["busybox", "seq", "10005"]}, tty=True)
+    run("swarm_service", **{**job, "args": ["busybox", "seq", "10005"]}, tty=True, exclusive=False)
     result = run("swarm_job", name="report", wait_timeout=60)
     assert (result["stdout"].split(), result["truncated"]) == ([str(n) for n in range(6, 10006)], True)
 
+    job["exclusive"] = False
     run("swarm_service", **{**job, "args": ["sh", "-c", "echo lost"]}, tty=False, logging={"driver": "none"})
     result = run("swarm_job", name="report", wait_timeout=60)
     assert (result["rc"], result["stdout"] + result["stderr"], result["truncated"]) == (0, "", True), result

@@ -54,7 +54,7 @@ def test_zero_takes_limits_and_reservations_away(swarm: Swarm, inventory: Path, 
         found: dict[str, Any] = swarm.get(1, "/services/bounded")["Spec"]["TaskTemplate"]["Resources"]
         return {kind: {k: v for k, v in of.items() if v} for kind, of in found.items() if of}
 
-    service = {"name": "bounded", "image": f"{REGISTRY}/echo:latest", "wait": False}
+    service = {"name": "bounded", "image": f"{REGISTRY}/echo:latest", "wait": False, "exclusive": False}
     both = {"memory": "64M", "cpus": 0.25}
     made = declare(inventory, tmp_path, **service, limits=both, reservations=both)
     assert made.code == 0, made.said

@@ -135,6 +135,7 @@ class SiteClient:
             "swarm_service",
             name=spec["Name"],
             wait=False,
+            exclusive=False,
             image=template["ContainerSpec"]["Image"],
             replicas=spec["Mode"]["Replicated"]["Replicas"],
             labels=spec["Labels"],

@@ -24,7 +24,7 @@ def test_no_client_starts_a_second_server(tmp_path):
         for line in ("scale db=2", "deploy --resolve-image never trial"):
             output = project.run(line)
             assert (output.code, "cannot start" in output.err) == (2, True), output
-        for options in ({"name": "copy"}, {"name": "shop_db", "replicas": 2}):
+        for options in ({"name": "copy"}, {"name": "shop_db", "replicas": 2, "exclusive": False}):
             assert "cannot start" in project.apply("swarm_service", **MODULE, **options)["msg"]
         (service,) = project.call("GET", "/services")
         assert service["Spec"]["Mode"] == {"Replicated": {"Replicas": 1}}

@@ -427,6 +427,8 @@ VERSIONS = {
 }  # fmt: skip
 """The labels KIND.NAME, by kind."""
 BOOKKEEPING = {
+    "swarm-agent-declared": ServiceLabel("", _ANY_TEXT, _FREE, _PUBLIC,
+        "services of the module swarm_service, for the options that its tasks have declared"),
     "swarm-agent-follows": ServiceLabel("", _ANY_TEXT, _FREE, _PUBLIC,
         "services whose versions of secrets and configs an Ansible module has chosen"),
     "swarm-agent-maintenance-pin": ServiceLabel("", _ANY_TEXT, _FREE, _PUBLIC,

@@ -171,7 +171,7 @@ def test_modules_return_and_log_no_password(show_values, tmp_path, capsys, monke
             assert results[-1]["changed_variables"] == {
                 "shop_web": ["LOG_LEVEL", "ONLY_1", "ONLY_2", "TOKEN"]
             }
-        service = {"image": "web:1", "wait": False, "args": [PASSWORD], **common}
+        service = {"image": "web:1", "wait": False, "args": [PASSWORD], "exclusive": False, **common}
         service |= {"env": {"DB_PASSWORD": PASSWORD, "LOG_LEVEL": "3"}}
         for check in (True, False):
             results.append(await modules.run("swarm_service", name="shop_web", check=check, **service))

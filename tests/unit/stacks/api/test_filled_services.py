@@ -103,7 +103,8 @@ def test_unchanged_task_changes_nothing(shop, capsys, exclusive, states_label):
         for options in tasks:
             assert await run({**options, "env": {"RELEASE": "2"}}) == (True, [])
             spec, old = (specs[options["name"]] for specs in (capture(s)[1], before[1]))
-            assert (spec.labels, spec.update_config) == (old.labels, old.update_config)
+            labels = {name: value for name, value in spec.labels.items() if name != "swarm-agent-declared"}
+            assert (labels, spec.update_config) == (old.labels, old.update_config)
             assert list_kept(spec.name, spec.task_template) == list_kept(old.name, old.task_template)
 
     shop(story)

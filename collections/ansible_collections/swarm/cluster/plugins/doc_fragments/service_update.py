@@ -9,15 +9,15 @@ class ModuleDocFragment:
 options:
   exclusive:
     description:
-      - Treat the task as the whole specification, so that omitted options return to the defaults of a new
-        service. O(image) is required.
-      - The service also gets the current version of each secret and config, unless one of its O(labels)
-        selects a version.
-      - It keeps the digest of an unchanged image, assigned ports, stored registry credentials, the count of
+      - With V(false), omitted options keep their values, as a task that only releases an image needs.
+      - If unset, a task with O(image) fails before any change if it omits an option that an earlier task has
+        declared. Of a service that this module has no record of, every option but O(replicas) counts.
+      - With V(true), the task is the whole specification, so that omitted options return to the defaults of a
+        new service. O(image) is required.
+      - V(true) keeps the digest of an unchanged image, assigned ports, registry credentials, the count of
         an autoscaled service or with O(replicas=-1), and the labels and constraints of a stack, a
         maintenance or a migration.
     type: bool
-    default: false
     version_added: 0.9.0
   recreate:
     description:

@@ -106,6 +106,7 @@ class Client:
         self.timeout = timeout
         self.patience = patience
         self.check_mode = check_mode
+        self.sees_own_changes = not check_mode
         self._engine_api = None
         self.swarm_id = ""  # once require_manager has passed
         self.is_accepted = False  # a response has shown that the agent's release is recent enough

@@ -111,7 +111,7 @@ class ContentModule:
         if self.params["template_driver"] is not None and self.params["template_driver"] != driver:
             if self.params["force"] and data is not None:
                 self.client.remove("/%ss/%s" % (self.kind, row["ID"]), self.module)
-                return self.result([self.kind], None, 1) if self.client.check_mode else self.create(data, labels or {})
+                return self.create(data, labels or {}) if self.client.sees_own_changes else self.result([self.kind], None, 1)
             raise Invalid(
                 "template_driver",
                 "cannot be changed: %s %s has %s. Remove it first (state: absent), or set force and data" % (self.kind, self.name, driver or "none"),
@@ -124,13 +124,15 @@ class ContentModule:
             changes.append("Labels")
             before["labels"], after["labels"] = old, labels
             # A new version has changed the record, too, and its spec names the content of a config.
-            now = row if self.client.check_mode else self.client.get("/%ss/%s" % (self.kind, row["ID"]))
+            now = row if not self.client.sees_own_changes else self.client.get("/%ss/%s" % (self.kind, row["ID"]))
             self.client.change(
                 "POST", "/%ss/%s/update" % (self.kind, row["ID"]), {"version": now["Version"]["Index"]}, dict(now["Spec"], Labels=labels)
             )
-        outdated, warnings = _content_versions.find_outdated_services(self.client, (self.kind, self.name), versions, number)
+        outdated, warnings, tracking = _content_versions.find_outdated_services(self.client, (self.kind, self.name), versions, number, self.params.get("listed_stacks", ()))
         for warning in warnings:
             self.module.warn(warning)
+        if tracking:
+            after["updated services"] = tracking
         return dict(self.result(changes, row, number, before, after), outdated_services=outdated)
 
     def content(self, row, data, path, versions):
@@ -162,11 +164,13 @@ class ContentModule:
 
 
 def split_diff(diff):
-    """Return a config's content as a diff of texts, which Ansible compares by lines, and its changed labels as another."""
+    """Return a config's content as a diff of texts, which Ansible compares by lines, and its other changes as another."""
     if "data" not in diff["after"]:
         return [diff]
     text = {side: diff[side].get("data", "") for side in ("before", "after")}
     labels = {side: {"labels": diff[side].get("labels") or {}} for side in ("before", "after")}
+    if "updated services" in diff["after"]:
+        labels["after"]["updated services"] = diff["after"]["updated services"]
     return [text] if labels["before"] == labels["after"] else [text, labels]
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _failed_jobs
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _failed_jobs, _preview
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
@@ -17,7 +17,7 @@ _COMMON = ("name", "owner", "state", "force", "wait_timeout", "show_values", *_c
 
 
 def control_service(module: Any) -> Json:
-    _refuse_others(module, ("wait",))
+    _refuse_others(module, ("wait",) if module.params["exclusive"] else ("wait", "exclusive"))
     request = {"Action": ACTIONS[module.params["state"]], "Services": [module.params["name"]]}
     return _apply(module, [request], waits=module.params["wait"])[0]
 
@@ -25,7 +25,7 @@ def control_service(module: Any) -> Json:
 def control_stack(module: Any) -> Json:
     """Scaling comes first, so that a stopped service starts with its new count."""
     params, stack = module.params, module.params["name"]
-    _refuse_others(module, ("services", "scale", "detach"))
+    _refuse_others(module, ("services", "scale", "detach", "follow_external"))
     names = [_qualify(stack, name) for name in params["services"]]
     requests: list[Json] = [{"Action": ACTIONS[params["state"]], "Stack": stack, "Services": names}]
     if params["scale"]:
@@ -104,6 +104,8 @@ def _apply(module: Any, requests: list[Json], *, waits: bool) -> tuple[Json, lis
 
 def _send(module: Any, client: Any, request: Json) -> Json:
     """Name the module's option in the agent's advice."""
+    if isinstance(client, _preview.PreviewClient) and (response := client.control_new(request)):
+        return response
     body = dict(request, DryRun=module.check_mode, Force=module.params["force"])
     try:
         return dict(client.call("POST", _TARGET, body=body))

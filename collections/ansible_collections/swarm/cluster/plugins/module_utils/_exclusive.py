@@ -125,7 +125,7 @@ def complete(
     omitted += [
         ".".join(one.path)
         for one in found
-        if one.path not in wanted and not _is_default(one.path, one.now(bare))
+        if one.path not in wanted and not is_default(one.path, one.now(bare))
     ]
     return found, sorted(omitted)
 
@@ -165,7 +165,7 @@ def _list_lost_entries(wanted: Assignment, before: Json) -> list[str]:
 def _list_resets(section: Json, parent: Path, assigned: set[Path]) -> Iterator[Assignment]:
     for key, value in section.items():
         path = (*parent, key)
-        if path in assigned or _is_default(path, value):
+        if path in assigned or is_default(path, value):
             continue
         is_partly_assigned = any(one[: len(path)] == path for one in assigned)
         if isinstance(value, dict) and (is_partly_assigned or path[0] in ("Mode", "EndpointSpec")):
@@ -174,7 +174,7 @@ def _list_resets(section: Json, parent: Path, assigned: set[Path]) -> Iterator[A
             yield Assignment(path, _STATED_DEFAULTS.get(path), lambda value: value)
 
 
-def _is_default(path: Path, value: Any) -> bool:
+def is_default(path: Path, value: Any) -> bool:
     if isinstance(value, dict) and path not in _MAPS:
-        return all(_is_default((*path, key), inner) for key, inner in value.items())
+        return all(is_default((*path, key), inner) for key, inner in value.items())
     return value in (None, "", _DEFAULTS[path]) if path in _DEFAULTS else plain(value) is None

@@ -9,6 +9,7 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _compare,
+    _preview,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -121,7 +122,12 @@ class NetworkModule:
             return self.create(wanted, {}, wanted)
         changed = _compare.difference(network, wanted)
         if not changed:
-            return {"changed": False, "changes": [], "network": network, "diff": {"before": {}, "after": {}}}
+            return {
+                "changed": False,
+                "changes": [],
+                "network": _preview.strip(network),
+                "diff": {"before": {}, "after": {}},
+            }
         if not self.params["force"]:
             differing = ", ".join(f"{'.'.join(a.path)} is {a.now(network) or 'not set'}" for a in changed)
             raise Invalid(
@@ -155,7 +161,7 @@ class NetworkModule:
         spec = _compare.apply({"Name": self.name, "Driver": "overlay", "Scope": "swarm"}, wanted)
         network: Json = {}
         # A dry run would refuse the name and the subnets of the one that is still there.
-        if not (before and self.client.check_mode):
+        if not before or self.client.sees_own_changes:
             answer = self.client.change("POST", "/networks/create", body=spec)
             network = (
                 {}

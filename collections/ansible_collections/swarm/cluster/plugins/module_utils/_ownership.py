@@ -104,16 +104,12 @@ class OwningModule(PlaybookModule):
         if self.params["owner"] is None or self.params["state"] != "present" or self.params.get("request"):
             return
         try:
-            self._claim = _Claim(_client.Client.of(self), kind, self.params | self._unset, self.playbook)
+            self._claim = _Claim(_client.Client.of(self), kind, self.params, self.playbook)
         except Invalid as error:
             self.fail_json(f"{self._label}: {error}", path=error.path)
         except _client.ApiError as error:
             if not self._tolerate(error):
                 self.fail_json(f"{self._label}: {error}", status=error.status)
-
-    def _load_params(self) -> None:
-        super()._load_params()
-        self._unset = {"exclusive": None} if self.params.get("exclusive") is None else {}
 
     def _tolerate(self, error: Exception) -> bool:
         """An identity with limited access can run the same tasks as an admin."""

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import base64
+import copy
 import functools
 import json
 import re
@@ -17,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _compare,
     _conflicts,
     _content_versions,
+    _declared_options,
     _exclusive,
     _failed_jobs,
     _filled_values,
@@ -25,6 +27,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _logins,
     _missing,
     _port_addresses,
+    _preview,
     _revisions,
     _service,
     _service_options,
@@ -53,6 +56,7 @@ class ServiceModule:
             "false": "never",
             "no": "never",
         }.get(resolve, resolve)
+        self.stated = _declared_options.list_stated(self.params)
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
         self.created: Json | None = None  # the specification of a new service
@@ -84,11 +88,7 @@ class ServiceModule:
                     "is required with exclusive, because the task's options are then the service's "
                     "whole specification",
                 )
-            self.params.update(
-                mode=self.params["mode"] or "replicated",
-                labels=self.params["labels"] or {},
-                publish=self.params["publish"] or [],
-            )
+            self.params.update(_make_exclusive(self.params))
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
         _client.require_manager(self.client)
         if self.params["revision"] is not None and self.params["state"] != "rolled_back":
@@ -186,6 +186,8 @@ class ServiceModule:
             return self.create()
         before = service["Spec"]
         mode = _service.mode_of(before)
+        if self.params["image"] is not None and self.params["exclusive"] is None:
+            self.check_omitted(before)
         if self.params["mode"] not in (None, mode):
             if not self.params["recreate"]:
                 raise Invalid(
@@ -197,15 +199,38 @@ class ServiceModule:
         self.params["mode"] = mode  # which tells what replicas means
         return self.update(service)
 
+    def check_omitted(self, stored: Json) -> None:
+        """Refuse a task that may either have dropped an option, or only release an image."""
+        declared, before = _declared_options.read(stored), _declared_options.write(stored, None)
+        omitted = _declared_options.list_effective(before, {}) - self.stated
+        if not (omitted := _declared_options.select_declared(omitted, declared)):
+            return
+        whole = copy.copy(self)
+        whole.params = dict(_make_exclusive(self.params), resolve_image="never", replicas=None)
+        whole.params.update(mode=_service.mode_of(before), max_concurrent=None)
+        whole.missing = []
+        bare = _compare.apply(before, whole.complete(whole.wanted(before), before)[0])
+        if omitted := omitted & _declared_options.list_effective(before, bare):
+            raise _declared_options.build_refusal(omitted, declared)
+
+    def list_changes(self, wanted: list[Any], before: Json, declared: set[str] | None) -> list[Any]:
+        if changed := _service.without_live_count(before, _compare.difference(before, wanted)):
+            return list(changed)
+        outdated = self.versions.list_outdated(before) if self.list_named_kinds() else []
+        changed = [_compare.Assignment(("Labels", label), before["Labels"][label]) for label in outdated]
+        # The task now states what was set by hand. An update would run a job again.
+        is_recorded = declared is not None and self.params["image"] and "job" not in self.params["mode"]
+        if is_recorded and (
+            self.stated - {"replicas"} - (declared or set())
+        ) & _declared_options.list_effective(before, {}):
+            changed.append(_compare.Assignment(("Labels", _content_versions.DECLARED_LABEL), None))
+        return changed
+
     def update(self, service: Json) -> Json:
-        before = service["Spec"]
-        wanted, reset = self.add_omitted(self.add_defaults(self.wanted(before), before), before)
-        changed = _service.without_live_count(before, _compare.difference(before, wanted))
-        if self.params["exclusive"] and not changed:
-            changed = [
-                _compare.Assignment(("Labels", label), before["Labels"][label])
-                for label in self.versions.list_outdated(before)
-            ]
+        declared = _declared_options.read(service["Spec"])
+        before = _declared_options.write(service["Spec"], None)
+        wanted, reset = self.complete(self.wanted(before), before)
+        changed = self.list_changes(wanted, before, declared)
         after = _service.complete(before, _compare.apply(before, changed))
         if self.params["force_update"]:
             template = after.setdefault("TaskTemplate", {})
@@ -213,26 +238,21 @@ class ServiceModule:
             path = ("TaskTemplate", "ForceUpdate")
             changed.append(_compare.Assignment(path, template["ForceUpdate"]))
         stale = None
+        recorded = _declared_options.write(after, _declared_options.renew(declared, self.stated, self.params))
         if changed:
             stale = service.get("UpdateStatus") or {}
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
             query.update(_succession.build_query(self.params))
-            self.send("/services/{}/update".format(service["ID"]), query, after | self.defaulted)
-        for warning in self.versions.describe_kept(before, after):
-            self.module.warn(warning)
-        # The swarm would refuse versions that do not exist yet.
-        if predicted := self.versions.predict_labels(after):
-            after = dict(after, Labels=dict(after["Labels"], **predicted))
-            changed = [one for one in changed if one.path[0] != "Labels"] + [
-                _compare.Assignment(("Labels",), after["Labels"])
-            ]
+            self.send("/services/{}/update".format(service["ID"]), query, recorded | self.defaulted)
         result = {
             "changed": bool(changed),
             "changes": [".".join(a.path) for a in changed],
             "reset": reset,
             **self.describe_change(**_compare.diff(before, after, changed)),
-            "service": dict(service, Spec=after),
+            "service": _preview.strip(dict(service, Spec=recorded if changed else service["Spec"])),
         }
+        if service.get("Predicted"):  # an earlier task would have changed it, which also retries it
+            return self.settle("", result, stale)
         if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
         if not changed:
@@ -262,11 +282,11 @@ class ServiceModule:
         return bool(self.client.change("POST", path, headers=self.auth_header())["Changed"])
 
     def create(self, replaced: Json | None = None) -> Json:
-        replaces = replaced["Spec"] if replaced else None
+        replaces = _declared_options.write(replaced["Spec"], None) if replaced else None
         if self.params["image"] is None:
             raise Invalid("image", f"service {self.name} does not exist yet, and creating it needs an image")
         base = _service.new_spec(self.name, self.params)
-        wanted = self.add_omitted(self.add_defaults(self.wanted(base), base, is_new=True), base)[0]
+        wanted = self.complete(self.wanted(base), base, is_new=True)[0]
         spec = self.created = _service.complete(base, _compare.apply(base, wanted))
         result = {
             "changed": True,
@@ -282,7 +302,10 @@ class ServiceModule:
             query = _succession.build_query(self.params, replaced["ID"])
             for warning in _kept_volumes.describe_remains(replaced["Spec"]):
                 self.module.warn(warning)
-        answer = self.send("/services/create", query, spec | self.defaulted)
+        declared = _declared_options.renew(None, self.stated, dict(self.params, exclusive=True))
+        answer = self.send(
+            "/services/create", query, _declared_options.write(spec, declared) | self.defaulted
+        )
         return self.settle(answer.get("ID", ""), result, {})
 
     def check_data(self, spec: Json) -> None:
@@ -293,6 +316,8 @@ class ServiceModule:
 
     def request(self, path: str, query: Json | None, spec: Json) -> Json:
         """The swarm's response; {} in check mode if it lacks an object that the service needs."""
+        if not self.client.sees_own_changes:
+            spec = self.versions.remove_future(spec)
         try:
             return {} if self.missing else self.client.change("POST", path, query, spec, self.auth_header())
         except ApiError as error:
@@ -314,9 +339,29 @@ class ServiceModule:
             self.module.warn(warning)
         return answer
 
+    def is_run_again(self, result: Json) -> bool:
+        """Any update runs a job again, but one with a schedule needs a forced update."""
+        if (
+            "job" not in (self.params["mode"] or "")
+            or self.created
+            or not set(result["changes"]) - {"RegistryAuth"}
+        ):
+            return False
+        labels = result["service"]["Spec"].get("Labels") or {}
+        return bool(self.params["force_update"]) or "swarm-agent.schedule" not in labels
+
     def settle(self, service_id: str, result: Json, stale: Json | None) -> Json:
         """Wait if requested. ``stale``: the update status before the change, or None without a change."""
+        if self.is_run_again(result):
+            result["diff"]["prepared"] = f"job {self.name} runs again"
         if self.module.check_mode:
+            if self.params["wait"] and service_id and "ID" in result["service"]:
+                progress = _change.fetch_progress(self.client, service_id)
+                for warning in [
+                    *(() if result["changed"] else progress["Warnings"]),
+                    *progress["MovedVolumes"],
+                ]:
+                    self.module.warn(warning)
             return result
         revision = result["revision"] = _change.fetch_progress(self.client, service_id)["Revision"]
         resume = {"id": service_id, "stale": stale, "changes": result["changes"], "revision": revision}
@@ -382,9 +427,9 @@ class ServiceModule:
         if not previous or not resume.get("changes"):
             return ""
         wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
-        wanted = _port_addresses.assign_label(wanted, self.params["publish"], service["Spec"])
-        wanted = self.add_omitted(self.add_defaults(wanted, service["Spec"]), service["Spec"])[0]
-        differing = _service.without_live_count(service["Spec"], _compare.difference(service["Spec"], wanted))
+        previous, spec = (_declared_options.write(one, None) for one in (previous, service["Spec"]))
+        wanted = self.complete(_port_addresses.assign_label(wanted, self.params["publish"], spec), spec)[0]
+        differing = _service.without_live_count(spec, _compare.difference(spec, wanted))
         # The previous spec shows that a value was applied, but stays as it is if a service is scaled
         # during an update.
         lost = sorted(
@@ -420,6 +465,34 @@ class ServiceModule:
         path = ("TaskTemplate", "ContainerSpec", "Image")
         return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
 
+    def complete(
+        self, wanted: list[Any], before: Json, *, is_new: bool = False
+    ) -> tuple[list[Any], list[str]]:
+        """The stated assignments with those that follow from them, and the paths that are reset."""
+        wanted = self.add_defaults(wanted, before, is_new=is_new)
+        return (
+            self.add_omitted(wanted, before)
+            if self.params["exclusive"]
+            else (self.add_versions(wanted, before), [])
+        )
+
+    def list_named_kinds(self) -> list[str]:
+        kinds = _content_versions.KINDS
+        return [kind for kind in kinds if self.params["exclusive"] or self.params[f"{kind}s"] is not None]
+
+    def add_versions(self, wanted: list[Any], before: Json) -> list[Any]:
+        """Without exclusive, select the current versions of the secrets and configs that the task names."""
+        old = before.get("Labels") or {}
+        spec = _compare.apply(dict(before, Labels=_content_versions.remove_own_labels(old)), wanted)
+        own = self.versions.build_labels(spec, before, self.list_named_kinds())
+        if any(one.path == ("Labels",) for one in wanted):
+            return [
+                _compare.Assignment(one.path, {**one.value, **own}) if one.path == ("Labels",) else one
+                for one in wanted
+            ]
+        names = sorted({*_content_versions.list_own_labels(old), *own})
+        return [*wanted, *(_compare.Assignment(("Labels", name), own.get(name)) for name in names)]
+
     def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
         if not (is_new or _filled_values.has_any(before)):
             return wanted
@@ -434,7 +507,7 @@ class ServiceModule:
         """With exclusive, the assignments for the whole specification, and the paths that they reset."""
         if not self.params["exclusive"]:
             return wanted, []
-        labels = self.versions.build_labels(_compare.apply({}, wanted))
+        labels = self.versions.build_labels(_compare.apply({}, wanted), before)
         return _exclusive.complete(wanted, before, labels, keeps_count=self.params["replicas"] == -1)
 
     def resolve(self, image: str) -> str | None:
@@ -512,6 +585,16 @@ class ServiceModule:
         )
 
 
+def _make_exclusive(params: Json) -> Json:
+    return dict(
+        params,
+        exclusive=True,
+        mode=params["mode"] or "replicated",
+        labels=params["labels"] or {},
+        publish=params["publish"] or [],
+    )
+
+
 class _AnyId(dict[str, str]):
     def __missing__(self, key: str) -> str:
         return key
@@ -533,7 +616,7 @@ def build_argument_spec() -> Json:
         state={"type": "str", "choices": STATES, "default": "present"},
         revision={"type": "int"},
         force={"type": "bool", "default": False},
-        exclusive={"type": "bool", "default": False},
+        exclusive={"type": "bool"},
         recreate={"type": "bool", "default": False},
         resolve_image={"type": "raw", "default": "changed"},
         registry_auth={

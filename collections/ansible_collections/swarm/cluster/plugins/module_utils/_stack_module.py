@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _controls,
     _failed_jobs,
     _missing,
+    _preview,
     _stack,
     _succession,
     _volume_removal,
@@ -218,20 +219,20 @@ class StackModule:
             raise Invalid("compose", "; ".join(project["Warnings"]))
         self.warn(project.get("Notes", []) + project["Warnings"])
         versions = _content_versions.CurrentVersions(self.client, self.renewed)
-        spec = (
-            _content_versions.label_stack(project["Spec"], versions)
-            if self.params["follow_external"]
-            else project["Spec"]
-        )
+        rows = self.list_live()
+        live = {one["Spec"]["Name"]: one["Spec"] for one in rows}
+        spec = project["Spec"]
+        if self.params["follow_external"]:
+            spec = _content_versions.label_stack(spec, live, versions)
         if self.params["resolve_image"] == "changed":
             if self.params["project_dir"]:
                 raise Invalid("resolve_image", "must be always or never with project_dir")
-            spec = _stack.keep_digests(spec, self.list_live())
+            spec = _stack.keep_digests(spec, rows)
         spec = _controls.apply_scale(spec, self.params, project.get("Only"))
         body = self.build_request(spec, project)
         try:
             answer = (
-                self.plan(body)
+                self.plan(body, versions)
                 if self.module.check_mode
                 else self.client.call(
                     "POST", self.path + "/deploy", _succession.build_query(self.params), body
@@ -243,13 +244,26 @@ class StackModule:
                 raise
             self.module.warn(MISSING % error)
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
-        if self.renewed:
-            deployed = {"Services": _stack.list_deployed(project, spec)}
-            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], deployed, versions)
+        if self.module.check_mode:
+            deployed = _stack.list_deployed(project, spec)
+            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], deployed, live, versions)
+            self.add_to_preview(spec, answer)
         self.retried = self.list_retried(spec, answer)
         return self.report(
             answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"]
         )
+
+    def add_to_preview(self, spec: Json, answer: Json) -> None:
+        if not isinstance(self.client, _preview.PreviewClient):
+            return
+        changes = self.client.deploy_stack(self.params["name"], spec, answer["Changes"])
+        if changes is None:
+            self.module.warn(
+                f"an earlier task also changes stack {self.params['name']}, "
+                "and this preview compares with the stack as it is now"
+            )
+        else:
+            answer["Changes"] = changes
 
     def list_retried(self, spec: Json, answer: Json) -> list[str]:
         """Return the failed services that are tried again."""
@@ -268,14 +282,18 @@ class StackModule:
             body["Remove"] = self.params["remove"]
         return body
 
-    def plan(self, body: Json) -> Json:
-        query = _succession.build_query(self.params)
+    def plan(self, body: Json, versions: _content_versions.CurrentVersions) -> Json:
+        preview = self.client if isinstance(self.client, _preview.PreviewClient) else None
+        query = _succession.build_query(
+            self.params, *(preview.list_replaced(self.params["name"]) if preview else ())
+        )
+        services = [versions.remove_future(one) for one in body["Spec"].get("Services") or ()]
         answer, missing = _missing.plan_stack(
             self.params["name"],
-            body["Spec"],
+            {**body["Spec"], "Services": services},
             lambda spec: self.client.call("POST", self.path + "/plan", query, dict(body, Spec=spec)),
         )
-        if missing:
+        if missing := [one for one in missing if not (preview and preview.would_create(*one))]:
             self.module.warn(MISSING % ", ".join(map(" ".join, missing)))
         return answer
 
@@ -310,7 +328,18 @@ class StackModule:
                 resume = build_resume(changed, deployment, change)
                 return dict(result, services=self.services(), resume=resume)
             result["services"] = self.settle(changed, result, deployment, change)
+        elif not (self.params["detach"] or result["changed"]) and self.list_live():
+            self.warn_as_after_wait()
         return result
+
+    def warn_as_after_wait(self) -> None:
+        try:
+            services = self.client.get(self.path)["Services"]
+        except ApiError as error:
+            if error.status != 404:  # an earlier task would create it
+                raise
+            return
+        self.warn(text for one in services for text in one["Warnings"])
 
     def read_prepared(self) -> Json | None:
         """The project as the action plugin has prepared it on the controller; None if it is on this host."""
@@ -447,7 +476,7 @@ def build_argument_spec() -> Json:
         allow_empty={"type": "list", "elements": "str", "default": []},
         send_files={"type": "list", "elements": "str", "default": []},
         replace_files={"type": "bool", "default": False},
-        follow_external={"type": "bool", "default": False},
+        follow_external={"type": "bool", "default": True},
         resolve_image={"type": "str", "choices": ["always", "changed", "never"]},
         with_registry_auth={"type": "bool", "default": False},
         strict={"type": "bool", "default": False},

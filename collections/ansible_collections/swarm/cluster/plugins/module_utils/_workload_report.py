@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils._content_versions import FOLLOWS_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._contents import split_diff
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
@@ -34,7 +35,7 @@ def _list_details(result: Json) -> list[str]:
     before, after = (result["diff"][side].get("Labels") or {} for side in ("before", "after"))
     changed = sorted(label for label in {*before, *after} if before.get(label) != after.get(label))
     versions = [match for label in changed if (match := _VERSION_LABEL.fullmatch(label)) and label in after]
-    if len(versions) == len(changed):
+    if len(versions) == len(set(changed) - {FOLLOWS_LABEL}):
         changes.remove("Labels")
     return changes + [f"{match[1]} {match[2]} (version {after[match[0]]})" for match in versions]
 

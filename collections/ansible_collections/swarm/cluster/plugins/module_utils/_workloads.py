@@ -45,6 +45,7 @@ class Workloads:
         self._check_mode = module.check_mode
         self._entries = entries
         self._connection = {name: module.params[name] for name in _client.ARGUMENTS}
+        self._connection["listed_stacks"] = [entry.name for entry in entries if entry.kind == "stack"]
         self._client = _client.Client.of(module)
         self._pruner = Pruner(self._client, self.report)
         self._predicted: set[Key] = set()  # in check mode: the entries that would change

@@ -12,8 +12,8 @@ description:
   - Creates, updates or removes a secret.
   - Changed content is stored as a new version. Services with the label C(swarm-agent.secrets=track) are updated with it at once. Others keep the
     version that they have, also when they are updated, unless the label C(swarm-agent.secret.NAME) selects another version.
-  - The module warns about those services. They get the current version from M(swarm.cluster.swarm_service) with C(exclusive), and from
-    M(swarm.cluster.swarm_stack) with C(follow_external).
+  - They get the current version from the task of M(swarm.cluster.swarm_service) or M(swarm.cluster.swarm_stack) that names the secret.
+    The module warns about a service that stays behind.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

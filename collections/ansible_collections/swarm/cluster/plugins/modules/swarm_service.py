@@ -10,8 +10,9 @@ short_description: Manage swarm services
 version_added: 0.1.0
 description:
   - Creates, updates or removes a service, and waits until it has converged.
-  - Options that are omitted are left unchanged, so that a service scaled by hand or by other tools keeps its size.
-    With O(exclusive=true), they are reset.
+  - The service gets the current version of each secret and config that the task names, unless one of its labels selects a version.
+  - A task with O(image) that omits an option of an earlier task fails, unless O(exclusive) resets or keeps that option.
+    Other omitted options are left unchanged, so that a service scaled by hand or by other tools keeps its size.
   - A list or mapping replaces the existing one; an empty one clears it. The options under O(placement), O(limits), O(reservations),
     O(restart_config), O(update_config), O(rollback_config) and O(healthcheck) are set individually.
   - If the task fails or times out, a job starts no further task. A task that is running is not interrupted, and the message names it.
@@ -131,7 +132,6 @@ EXAMPLES = r"""
   swarm.cluster.swarm_service:
     name: api
     image: registry.example.org/api:2.0
-    exclusive: true
     secrets:
       - secret_name: db-password
 
@@ -218,6 +218,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.5
+    exclusive: false
     healthcheck:
       test: [CMD, curl, --fail, "http://localhost:8080/"]
       interval: 5s
@@ -229,6 +230,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.5
+    exclusive: false
     resolve_image: always
 
 - name: Scale the web server, and leave its other options unchanged

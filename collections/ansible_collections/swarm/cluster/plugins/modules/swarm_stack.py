@@ -196,9 +196,9 @@ options:
     description:
       - Give the services the current version of each external secret and config, unless one of their labels selects a version.
         The stack's own secrets and configs always reach its services.
-      - The versions are recorded in labels, so changing this option runs the jobs again that use such a secret or config.
+      - With V(false), they keep their versions. That removes the labels which record newer versions, so the jobs with such a label run again.
     type: bool
-    default: false
+    default: true
     version_added: 0.9.0
   resolve_image:
     description:
@@ -318,7 +318,6 @@ EXAMPLES = r"""
 - name: Serve a site over HTTPS from a worker, with a volume and an existing secret
   swarm.cluster.swarm_stack:
     name: wiki
-    follow_external: true
     compose:
       - x-swarm-defaults: recommended
         services:

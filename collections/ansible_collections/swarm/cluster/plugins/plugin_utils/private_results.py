@@ -3,8 +3,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
+from collections.abc import Iterator
 from typing import Any
 
 from ansible.errors import AnsibleConnectionFailure
@@ -17,12 +19,13 @@ _RAW_OUTPUT = 3  # the verbosity
 _SECRET_SETTING = re.compile(r'(?:token|password|secret|key)": "[^"]', re.IGNORECASE)
 
 
-def run_unprinted(action: ActionBase, task_vars: Json | None) -> Json:
-    """Run the task's module. With -vvv, the connection would print its raw output."""
+@contextlib.contextmanager
+def hide_raw_output(action: ActionBase) -> Iterator[None]:
+    """With -vvv, the connection would print the raw output of a module."""
     context = action._connection._play_context
     before, context.no_log = context.no_log, context.no_log or Display().verbosity >= _RAW_OUTPUT
     try:
-        result: Json = action._execute_module(task_vars=task_vars)
+        yield
     except AnsibleConnectionFailure:
         if context.no_log != before:  # the cause is censored, too
             context.no_log = before
@@ -30,6 +33,12 @@ def run_unprinted(action: ActionBase, task_vars: Json | None) -> Json:
         raise
     finally:
         context.no_log = before
+
+
+def run_unprinted(action: ActionBase, task_vars: Json | None) -> Json:
+    """Run the task's module without printing its raw output."""
+    with hide_raw_output(action):
+        result: Json = action._execute_module(task_vars=task_vars)
     return result
 
 

@@ -49,3 +49,21 @@ def read() -> list[Declaration]:
         fcntl.flock(file, fcntl.LOCK_SH)
         file.seek(0)
         return [Declaration(*json.loads(line)) for line in file]
+
+
+def collect_predictions(declarations: list[Declaration], swarm: str) -> dict[str, Json]:
+    """Return the objects of a swarm that would have changed by now. Without an id, ``swarm`` is the route.
+
+    A task that has run for real outdates what was predicted for its object.
+    """
+    valid: list[Declaration] = []
+    for one in (one for one in declarations if (one.swarm or one.route) == swarm):
+        if not one.is_check:
+            valid = [other for other in valid if (other.kind, other.name) != (one.kind, one.name)]
+        elif one.outcome != "failed":
+            valid.append(one)
+    found: dict[str, Json] = {}
+    for one in valid:
+        for kind, rows in one.predicted.items():
+            found.setdefault(kind, {}).update(rows)
+    return found

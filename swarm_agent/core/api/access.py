@@ -89,7 +89,7 @@ class TcpAccess:
             raise Unavailable(
                 f"cannot serve the API on {address}: {err.strerror}. Free the port or set api_addr in the agent's configuration"
             ) from err
-        self._port = listener.getsockname()[1]
+        self._port = int(listener.getsockname()[1])
         self._gate.listen(listener)
         return self._port
 

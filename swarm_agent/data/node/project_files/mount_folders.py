@@ -87,7 +87,8 @@ class MountFolders:
             async with asyncio.timeout(_DISK_TIMEOUT_S):
                 while earlier := self._accesses.get(path):
                     await asyncio.wait([earlier])
-                access = self._accesses[path] = asyncio.ensure_future(asyncio.to_thread(call))
+                access = asyncio.ensure_future(asyncio.to_thread(call))
+                self._accesses[path] = access
                 access.add_done_callback(lambda _: self._accesses.pop(path))
                 return await await_shielded(access)
         except OSError as err:

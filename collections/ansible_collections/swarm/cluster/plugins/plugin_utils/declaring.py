@@ -24,7 +24,7 @@ class DeclaringAction(OwningAction):
         self._report: Json = {}
         result: Json = {"failed": True}  # if the connection fails
         try:
-            result = super().run(tmp, task_vars)
+            result = dict(super().run(tmp, task_vars))
         finally:
             run_record.append(self._describe(result, task_vars or {}))
         return result

@@ -26,7 +26,7 @@ def test_ubuntu_22_runs_a_swarm(acceptance):
     acceptance.install()
     python = ssh(1, AGENT_PYTHON)
     assert python.startswith("/opt/swarm-agent/")
-    assert python.endswith("/python/bin/python3.13")
+    assert python.endswith("/python/bin/python3.15")
     count_authorities = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
     assert int(ssh(1, f"{python} -c '{count_authorities}'")) > 100
     assert ssh(1, ENGINE_VERSION).startswith("5:28.0.1-")

@@ -23,7 +23,7 @@ from typing import NamedTuple
 from ansible_collections.swarm.cluster.plugins.module_utils._platforms import Platform
 
 MINIMUM = (3, 11)
-PORTABLE_RELEASE = (3, 13)  # of roles/swarm_agent/files/python.lock
+PORTABLE_RELEASE = (3, 15)  # of roles/swarm_agent/files/python.lock
 SYSTEM = Path("/usr/bin")
 PROBE_TIMEOUT_S = 60
 INSTALL_TIMEOUT_S = 900

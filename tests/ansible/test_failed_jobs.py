@@ -133,6 +133,23 @@ def test_running_task_is_neither_interrupted_nor_called_done(swarm, way):
         assert list(list_started(swarm).values()).count(TaskState.COMPLETE) == 1
 
 
+@pytest.mark.parametrize("way", ["service", pytest.param("stack", marks=slow)])
+def test_update_does_not_interrupt_a_task_that_has_outlasted_the_wait(swarm, way):
+    def release(image, **options):
+        if way == "stack":
+            return swarm.deploy({"migrate": image}, {"mode": "replicated-job"}, **options)
+        return swarm.declare(image, name="migrate", mode="replicated-job", **options)
+
+    install(swarm, Program(runs_s=600.0))
+    assert "has not ended" in release("migrate:1", wait_timeout=5)["msg"]
+    for check in (True, False):
+        advice = release("brief:1", check=check)["msg"].partition("or run swarmctl stop ")[2]
+        assert advice.endswith("migrate")
+    assert list(list_started(swarm).values()) == [TaskState.RUNNING]
+    assert not swarm.run("swarm_service", name=advice, state="stopped").get("failed")
+    assert not release("brief:1").get("failed")
+
+
 def test_task_that_fails_after_the_timeout_is_not_restarted(swarm):
     install(swarm, Program(runs_s=10.0, exit_code=3))
     assert "has not ended" in play(swarm, "service", wait_timeout=5)["msg"]

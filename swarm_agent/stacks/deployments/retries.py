@@ -52,8 +52,7 @@ def _has_job_failed(view: View, service: Service, reason: StateReason) -> bool:
     """A new run would interrupt the tasks that an abandoned one has left running."""
     if not abandonment.is_abandoned(service):
         return reason == StateReason.GIVEN_UP
-    is_active = any(map(abandonment.has_started, view.tasks.by("service", service.id)))
-    return not (is_active or dependencies.completed(view, service))
+    return not (abandonment.is_still_running(view, service) or dependencies.completed(view, service))
 
 
 def start_stopped(

@@ -135,8 +135,7 @@ async def run(backend: Leader, command: RunJob) -> Response:
 
 def check_overlap(store: Store, service: Service) -> None:
     """Raise if the service is a job whose schedule forbids replacing its active run, or if that is abandoned."""
-    tasks = store.tasks.by("service", service.id)
-    if abandonment.is_abandoned(service) and any(map(abandonment.has_started, tasks)):
+    if abandonment.is_still_running(store, service):
         raise FailedPrecondition(
             f"the {_describe_active_run(store, service)} has outlasted its client's wait, and is still active: "
             f"wait for it, or stop and replace it with swarmctl run --force {service.spec.name}"

@@ -14,6 +14,7 @@ from swarm_agent.core.control.tasks import aim, at_work
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Reason, Service, Task
+from swarm_agent.core.store import View
 
 _REASON = Reason(code=job_timeout.REASON, nodes=0, text="the run was abandoned before this task started")
 
@@ -26,6 +27,11 @@ def has_started(task: Task) -> bool:
     """Return whether a task runs, or its node is starting it."""
     is_released = task.status.state == TaskState.READY and task.desired_state > TaskState.READY
     return at_work(task) and (is_released or task.status.state > TaskState.READY)
+
+
+def is_still_running(view: View, service: Service) -> bool:
+    """Return whether an abandoned run has a task that goes on."""
+    return is_abandoned(service) and any(map(has_started, view.tasks.by("service", service.id)))
 
 
 def must_withdraw(service: Service, task: Task) -> bool:

@@ -246,6 +246,26 @@ def test_version_returns_after_a_rollback_to_a_revision(swarm):
     assert (declare(swarm, secrets=KEY)["changed"], list_users(swarm)) == (True, {"web": 2})
 
 
+def test_tracked_version_returns_after_a_rollback(swarm):
+    options = {"secrets": KEY, "labels": {"swarm-agent.secrets": "track"}}
+    store_key(swarm, "first")
+    swarm.declare("web:1", **options)
+    spec = read_spec(swarm)
+    store_key(swarm, "second")
+    assert not swarm.declare("web:1", **options)["changed"]
+    call(swarm, "POST", "/swarm-agent/services/web/rollback", query="to=1")
+    swarm.sleep(20)
+    assert not swarm.declare(None, replicas=1)["changed"]
+    for check in (True, False):
+        assert swarm.declare("web:1", check=check, **options)["changes"] == ["Labels.swarm-agent.secret.key"]
+    assert (list_users(swarm), swarm.declare("web:1", **options)["changed"]) == ({"web": 2}, False)
+    assert read_spec(swarm) == spec
+    swarm.run("swarm_service", name="web", state="rolled_back")
+    assert list_users(swarm) == {"web": 1}
+    assert (swarm.declare("web:1", **options)["changed"], list_users(swarm)) == (True, {"web": 2})
+    assert read_spec(swarm) == spec
+
+
 def test_stack_follows_external_secrets_unless_it_declines(swarm):
     store_key(swarm, "first")
     deploy(swarm, follow_external=False)

@@ -9,7 +9,7 @@ label, because a new label would run a job again.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Container, Iterator
 from typing import Any
 from urllib.parse import quote
 
@@ -49,6 +49,13 @@ def list_own_labels(labels: Json) -> list[str]:
 def remove_own_labels(labels: Json) -> Json:
     own = list_own_labels(labels)
     return {name: value for name, value in labels.items() if name not in own}
+
+
+def add_pins(spec: Json, names: Collection[str]) -> Json:
+    """Return the spec with these version labels set to pin, as own ones, which the next task replaces."""
+    own = {*list_own_labels(spec["Labels"])[1:], *names}
+    followed = ",".join(sorted(name.removeprefix("swarm-agent.") for name in own))
+    return {**spec, "Labels": {**spec["Labels"], **dict.fromkeys(names, "pin"), FOLLOWS_LABEL: followed}}
 
 
 class CurrentVersions:
@@ -110,6 +117,21 @@ class CurrentVersions:
             if (label := format_label(*one)) in list_own_labels(labels)
             and labels.get(label) == str(self._fetch(one).get("Number"))
             and self._is_behind(spec, one)
+        ]
+
+    def list_skipped(self, spec: Json, before: Json, kinds: Container[str]) -> list[str]:
+        """Return the version labels of what a service tracks, but has in an older version.
+
+        The swarm does not apply a tracked version again after a rollback.
+        """
+        both = set(list_references(spec)).intersection(list_references(before))
+        return [
+            format_label(*one)
+            for one in sorted(both)
+            if one[0] in kinds
+            and all(get_selection(each.get("Labels") or {}, *one) == "track" for each in (spec, before))
+            and self._is_behind(before, one)
+            and not self._fetch(one).get("Predicted")
         ]
 
     def _fetch(self, reference: Reference) -> Json:
@@ -196,7 +218,7 @@ def find_outdated_services(
 def _format_remedy(labels: Json, reference: Reference, number: int) -> str:
     label, selection = format_label(*reference), get_selection(remove_own_labels(labels), *reference)
     if selection == "track":
-        return f"it was rolled back; to try again, give it the label {label}={number}"
+        return f"it was rolled back; to try again, run its task, or give it the label {label}={number}"
     if selection:
         return f"change or remove its label {label if label in labels else f'swarm-agent.{reference[0]}s'}"
     module = "swarm_stack" if "com.docker.stack.namespace" in labels else "swarm_service"

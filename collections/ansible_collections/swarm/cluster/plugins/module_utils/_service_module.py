@@ -227,7 +227,7 @@ class ServiceModule:
         return changed
 
     def update(self, service: Json) -> Json:
-        declared = _declared_options.read(service["Spec"])
+        declared, is_predicted = _declared_options.read(service["Spec"]), service.get("Predicted")
         before = _declared_options.write(service["Spec"], None)
         wanted, reset = self.complete(self.wanted(before), before)
         changed = self.list_changes(wanted, before, declared)
@@ -237,13 +237,16 @@ class ServiceModule:
             template["ForceUpdate"] = (template.get("ForceUpdate") or 0) + 1
             path = ("TaskTemplate", "ForceUpdate")
             changed.append(_compare.Assignment(path, template["ForceUpdate"]))
-        stale = None
         recorded = _declared_options.write(after, _declared_options.renew(declared, self.stated, self.params))
+        if skipped := self.list_skipped(after, before):
+            # After a pin, which replaces no task, tracking begins again with the current version.
+            self.send_update(service, _content_versions.add_pins(service["Spec"], skipped))
+            service = self.client.get("/services/" + service["ID"])
+            changed += [_compare.Assignment(("Labels", label), "track") for label in skipped]
+        stale = None
         if changed:
             stale = service.get("UpdateStatus") or {}
-            query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
-            query.update(_succession.build_query(self.params))
-            self.send("/services/{}/update".format(service["ID"]), query, recorded | self.defaulted)
+            self.send_update(service, recorded | self.defaulted, _succession.build_query(self.params))
         result = {
             "changed": bool(changed),
             "changes": [".".join(a.path) for a in changed],
@@ -251,7 +254,7 @@ class ServiceModule:
             **self.describe_change(**_compare.diff(before, after, changed)),
             "service": _preview.strip(dict(service, Spec=recorded if changed else service["Spec"])),
         }
-        if service.get("Predicted"):  # an earlier task would have changed it, which also retries it
+        if is_predicted:  # an earlier task would have changed it, which also retries it
             return self.settle("", result, stale)
         if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
@@ -261,6 +264,18 @@ class ServiceModule:
             if self.retry(service["ID"], progress):
                 result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
+
+    def list_skipped(self, after: Json, before: Json) -> list[str]:
+        """Return the version labels of the tracked secrets and configs that a rollback has left behind."""
+        kinds = self.list_named_kinds()
+        if "job" in self.params["mode"] or not self.versions.list_skipped(after, before, kinds):
+            return []
+        _change.time.sleep(_change.POLL_S)  # the swarm may be about to apply a version that is new
+        return _content_versions.CurrentVersions(self.client, self.renewed).list_skipped(after, before, kinds)
+
+    def send_update(self, service: Json, spec: Json, more: Json | None = None) -> None:
+        query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec", **(more or {})}
+        self.send("/services/{}/update".format(service["ID"]), query, spec)
 
     def retry(self, service_id: str, progress: Json) -> bool:
         """Return whether the unchanged service has failed or was stopped, and is tried again."""

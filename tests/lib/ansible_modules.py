@@ -35,6 +35,7 @@ def run_module(
     with (
         patch_module_args(words),
         mock.patch.object(AnsibleModule, "warn", lambda _module, text: warnings.append(text)),
+        mock.patch("ansible.module_utils.basic._debug"),  # its signal handler needs the main thread
         pytest.raises(SystemExit),
     ):
         module.main()

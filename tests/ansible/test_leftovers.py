@@ -4,6 +4,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils._declaration import KEY
 from ansible_collections.swarm.cluster.plugins.module_utils._ownership import PLAYBOOK_KEY
 
 from tests.ansible import test_workloads
@@ -165,13 +166,24 @@ def test_lists_do_not_prune_the_objects_of_tasks(roles, lists):
     assert not lists.run(owner="shop", services=[], prune=True)["changed"]
 
 
-@pytest.mark.parametrize("status", [403, 500])
-def test_unwritable_record_fails_the_task_unless_the_identity_is_limited(roles, lists, monkeypatch, status):
+def test_unwritable_record_fails_the_task(roles, lists, monkeypatch):
     def exchange(method, url, *more):
-        refusal = SimpleNamespace(status=status, getheader=lambda _name: None), json.dumps({}).encode()
+        refusal = SimpleNamespace(status=500, getheader=lambda _name: None), json.dumps({}).encode()
         return refusal if url == "/configs/create" else lists.exchange(method, url, *more)
 
     monkeypatch.setattr(lists.swarm, "exchange", exchange)
     result = roles.run("service", **service())
-    assert (result["changed"], result.get("failed", False)) == (True, status == 500)
-    assert "owner" in result.get("msg", str(result["warnings"]))
+    assert (result["changed"], result["failed"], "owner" in result["msg"]) == (True, True, True)
+
+
+def test_check_mode_prunes_a_secret_that_an_earlier_task_would_free(roles):
+    roles.declare("secret", name="key", data=PASSWORD)
+    roles.declare("service", **service(secrets=[{"secret_name": "key"}]))
+    freeing = service(secrets=[])
+    (report,) = map(json.loads, roles.declare("service", **freeing, check=True, **{KEY: {}})[KEY])
+    earlier = {KEY: {"earlier": report["predicted"]}}
+    assert roles.finish("service web", prune=True, check=True)["undeclared"] == ["secret key"]
+    predicted = roles.finish("service web", prune=True, check=True, **earlier)
+    roles.declare("service", **freeing)
+    result = roles.finish("service web", prune=True)
+    assert predicted["changes"] == result["changes"] == ["remove secret key"]

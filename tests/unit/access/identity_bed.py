@@ -76,6 +76,26 @@ class Clients:
             writer.close()
             await serving
 
+    @contextlib.asynccontextmanager
+    async def listen(self, name, path):
+        """Serve the identity at a Unix socket, for clients in other threads."""
+
+        async def accept():
+            while True:
+                peer, _address = await asyncio.get_running_loop().sock_accept(server)
+                visitor, credential = SimpleNamespace(proved=lambda: None), ClientCredential(name, name)
+                serving = self.server.serve(peer, visitor, f"identity {name}", credential=credential)
+                self._serving.add(asyncio.create_task(serving))
+
+        with socket.create_server(path, family=socket.AF_UNIX) as server:
+            server.setblocking(False)  # noqa: FBT003
+            accepting = asyncio.create_task(accept())
+            try:
+                yield
+            finally:
+                accepting.cancel()
+                await asyncio.wait([accepting, *self._serving])
+
     async def call(self, name, method, target, body=None):
         """Return the status and the body; of server-sent events, only the first."""
         async with self.open(name, method, target, body) as reader:

@@ -28,11 +28,18 @@ class Leftovers:
         self.gaps: list[str] = list(module.params["run"]["gaps"])
         self._owner, self._is_pruned = module.params["owner"], module.params["prune"]
         self._declared, self._playbook = module.params["run"]["declared"], module.playbook
-        self._client = _client.Client.of(module)
+        self._client, self._warn = _client.Client.of(module), module.warn
 
     def run(self) -> None:
         _client.require_manager(self._client)
-        objects = fetch_objects(self._client)
+        try:
+            objects = fetch_objects(self._client)
+        except _client.ApiError as error:
+            if error.status != 403:
+                raise
+            self.gaps.append("only an admin can read the owner's record")
+            self._warn(f"leftovers are neither reported nor pruned, because {self.gaps[-1]}")
+            return
         record = _ownership.read_record(self._owner, objects)
         undeclared = self._list_undeclared(objects, record)
         if not self.gaps:

@@ -63,22 +63,38 @@ class _Claim:
         if kind == "config" and params["name"].lower().startswith(RECORD_PREFIX):
             raise Invalid("name", f"names that begin with {RECORD_PREFIX} are reserved")
         _client.require_manager(client)
-        objects = fetch_objects(client)
+        self._is_limited = False
+        try:
+            objects = fetch_objects(client)
+        except _client.ApiError as error:
+            if error.status != 403:
+                raise
+            self._is_limited, objects = True, fetch_objects(client, with_logins=False)
         read_record(params["owner"], objects)
         self._earlier = {one.id for one in objects.values()}
 
-    def store(self, *, has_failed: bool) -> None:
-        """Record what the task has created, and after a success also what it has adopted."""
+    def store(self, *, has_failed: bool) -> list[SwarmObject]:
+        """Record what the task has created, and after a success also what it has adopted.
+
+        Only an admin has access to the record. For other identities, return the new objects that it lacks.
+        """
+        if self._is_limited:
+            named = self._list_named(fetch_objects(self._client, with_logins=False))
+            return [one for one in named if one.id not in self._earlier]
         adopts = not has_failed and _describes_object(self._kind, self._params)
         if not self._client.check_mode:
             _client.undisturbed(lambda: self._add(adopts=adopts))
+        return []
+
+    def _list_named(self, objects: Objects) -> list[SwarmObject]:
+        is_numbered = bool(self._params.get("rolling_versions"))
+        return list_named(self._kind, self._params["name"], objects, is_numbered=is_numbered)
 
     def _add(self, *, adopts: bool) -> None:
-        objects, is_numbered = fetch_objects(self._client), bool(self._params.get("rolling_versions"))
-        named = list_named(self._kind, self._params["name"], objects, is_numbered=is_numbered)
+        objects = fetch_objects(self._client)
         owned = {
             one.key: self._source
-            for one in named
+            for one in self._list_named(objects)
             if (adopts or one.id not in self._earlier) and not one.spec.get("Ingress")
         }
         if owned:
@@ -108,26 +124,18 @@ class OwningModule(PlaybookModule):
         except Invalid as error:
             self.fail_json(f"{self._label}: {error}", path=error.path)
         except _client.ApiError as error:
-            if not self._tolerate(error):
-                self.fail_json(f"{self._label}: {error}", status=error.status)
-
-    def _tolerate(self, error: Exception) -> bool:
-        """An identity with limited access can run the same tasks as an admin."""
-        if is_refused := getattr(error, "status", 0) == 403:
-            self.warn(
-                f"the owner is not recorded, because this identity has no access to the record: {error}"
-            )
-        return is_refused
+            self.fail_json(f"{self._label}: {error}", status=error.status)
 
     def _finish_claim(self, *, has_failed: bool) -> str:
         """Return why the owner could not be recorded, or ""."""
         claim, self._claim = self._claim, None
         try:
-            if claim:
-                claim.store(has_failed=has_failed)
+            unrecorded = claim.store(has_failed=has_failed) if claim else []
         except (Invalid, _client.ApiError) as error:
-            if not self._tolerate(error):
-                return f"could not record the owner: {error}"
+            return f"could not record the owner: {error}"
+        if unrecorded:
+            names = ", ".join(one.label for one in unrecorded)
+            self.warn(f"the owner of {names} is not recorded until an admin runs this task")
         return ""
 
     def exit_json(self, **result: Any) -> None:

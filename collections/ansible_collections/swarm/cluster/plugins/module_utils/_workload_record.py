@@ -46,8 +46,10 @@ class SwarmObject(NamedTuple):
 Objects = dict[Key, SwarmObject]
 
 
-def fetch_objects(client: Client) -> Objects:
-    found = [SwarmObject("login", one["Server"], one["CreatedAt"], "", {}) for one in list_logins(client)]
+def fetch_objects(client: Client, *, with_logins: bool = True) -> Objects:
+    """Return the objects that the client may see. Only an admin may list the logins."""
+    logins = list_logins(client) if with_logins else ()
+    found = [SwarmObject("login", one["Server"], one["CreatedAt"], "", {}) for one in logins]
     networks = client.get("/networks", {"filters": {"scope": {"swarm": True}}})
     rows = [("network", one["Id"], one) for one in networks or ()]
     for kind in ("secret", "config", "service"):

@@ -88,7 +88,7 @@ class Clients:
                 self._serving.add(asyncio.create_task(serving))
 
         with socket.create_server(path, family=socket.AF_UNIX) as server:
-            server.setblocking(False)  # noqa: FBT003
+            server.setblocking(False)
             accepting = asyncio.create_task(accept())
             try:
                 yield

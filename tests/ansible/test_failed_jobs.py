@@ -9,6 +9,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import in_s
 
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.data.backups.control import migrations
 from tests.ansible import test_outcomes
 from tests.lib.fake_engine import Program
 from tests.lib.sim_volumes import SimVolumes
@@ -202,7 +203,7 @@ def test_message_has_the_remedy_before_the_upgrade(swarm, monkeypatch):
     assert ("keeps trying" in message, message.endswith("swarmctl stop migrate")) == (True, True)
 
 
-def test_next_play_repeats_a_job_that_a_restore_has_undone(swarm):
+def test_next_play_repeats_a_job_that_a_restore_has_undone(swarm, monkeypatch):
     cluster, run = swarm.cluster, swarm.sim.run
 
     async def add_volumes():
@@ -222,6 +223,9 @@ def test_next_play_repeats_a_job_that_a_restore_has_undone(swarm):
     run(restores.operate(cluster, "restore"))
     (finding,) = run(restores.list_findings(cluster, "MIGRATION_UNDONE"))
     assert "migration migrate completed" in str(finding)
+    with monkeypatch.context() as patch:  # as for a deployer of the job, which sees no other volume
+        patch.setattr(migrations, "list_undone", lambda *_arguments: [])
+        assert play(swarm, "service", networks=["back"], check=True)["changes"] == ["Retry"]
     for check in (True, False):
         result = play(swarm, "service", networks=["back"], check=check)
         assert (result["changed"], "so this task repeats it" in result["warnings"][0]) == (True, True)

@@ -281,7 +281,9 @@ class ServiceModule:
         """Return whether the unchanged service has failed or was stopped, and is tried again."""
         has_failed = progress["Reason"] in ("given_up", "crash_loop", "update_failed")
         undone = progress.get("Undone")
-        if not (has_failed or progress["Stopped"] or undone or _failed_jobs.is_unfinished(progress)):
+        # A deployer's progress lacks the restores of volumes that it may not see, so the leader decides.
+        may_repeat = undone or (progress["Job"] and not progress["Job"]["Scheduled"])
+        if not (has_failed or progress["Stopped"] or may_repeat or _failed_jobs.is_unfinished(progress)):
             return False
         path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
         is_retried = bool(self.client.call("POST", path, query)["Recovered"])

@@ -147,17 +147,20 @@ PLAYBOOK = """
 - hosts: one
   gather_facts: false
   tasks:
+    - swarm.cluster.swarm_workloads: {owner: lists, configs: [{name: ini, data: second}]}
+      register: lists
     - ansible.builtin.include_tasks: secrets.yml
 - hosts: one
   gather_facts: false
   tasks:
     - swarm.cluster.swarm_service:
-        {name: api, image: "web:1", resolve_image: never, wait: false, secrets: [{secret_name: key}]}
+        {name: api, secrets: [{secret_name: key}], configs: [{config_name: ini}]}
       delegate_to: two
       register: api
     - ansible.builtin.assert:
         that:
-          - api is changed and '_swarm_run' not in api
+          - api is changed and '_swarm_run' not in api | combine(lists)
+          - api.diff.after.Labels['swarm-agent.config.ini'] == '2'
           - api.diff.after.Labels['swarm-agent.secret.key'] == '2'
 """
 SECRETS = '- {swarm.cluster.swarm_secret: {name: "{{ item }}", data: second}, loop: [key]}'
@@ -171,9 +174,9 @@ def test_prediction_reaches_another_play_and_host(tmp_path, capsys):
     async def story(home):
         modules, options = Modules(home, capsys), {"resolve_image": "never", "wait": False}
         await modules.run("swarm_secret", name="key", data="first")
-        await modules.run(
-            "swarm_service", name="api", image="web:1", secrets=[{"secret_name": "key"}], **options
-        )
+        await modules.run("swarm_config", name="ini", data="first")
+        options |= {"secrets": [{"secret_name": "key"}], "configs": [{"config_name": "ini"}]}
+        await modules.run("swarm_service", name="api", image="web:1", **options)
         environment = {"SWARM_AGENT_SOCKET": home.path, "ANSIBLE_PIPELINING": "1"}
         run = await asyncio.to_thread(run_playbook, tmp_path, inventory, "play.yml", "--check", **environment)
         assert run[0] == 0

@@ -3,14 +3,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.module_utils._declaration import KEY
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, parse_lists
-from ansible_collections.swarm.cluster.plugins.plugin_utils import workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import run_record, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils.private_results import hide_raw_output
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import STEP_S, switch
 
 Json = dict[str, Any]
@@ -43,7 +47,7 @@ class ActionModule(ActionBase):
         resume, shown = None, []
         while True:
             given = {"step": STEP_S, **arguments, "resume": resume}
-            result: Json = self._execute_module(_MODULE, given, task_vars=self._variables)
+            result = self._run_module(given)
             for key in _COLLECTED:
                 self._collected[key] += result.get(key) or ()
             for change in result.get("changes") or ():
@@ -54,6 +58,28 @@ class ActionModule(ActionBase):
             for awaited in (text for text in result["awaited"] if text not in shown):
                 self._show("waiting", f"until {awaited}")
             shown = result["awaited"]
+
+    def _run_module(self, arguments: Json) -> Json:
+        """In check mode, add its predictions to the record of the run. They have the digests of secrets."""
+        with hide_raw_output(self) if self._task.check_mode else contextlib.nullcontext():
+            result: Json = self._execute_module(_MODULE, arguments, task_vars=self._variables)
+        for report in map(json.loads, result.pop(KEY, ())):
+            run_record.append(
+                run_record.Declaration(
+                    task=self._task._uuid,
+                    host=str(self._variables["inventory_hostname"]),
+                    route="",
+                    swarm=report["swarm"],
+                    kind="workloads",
+                    name="",
+                    state="present",
+                    owner="",
+                    outcome="changed",
+                    is_check=True,
+                    predicted=report["predicted"],
+                )
+            )
+        return result
 
     def _show(self, topic: str, text: str) -> None:
         if not self._task.no_log:

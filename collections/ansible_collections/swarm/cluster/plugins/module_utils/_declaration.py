@@ -15,6 +15,13 @@ Json = dict[str, Any]
 KEY = "_swarm_run"
 
 
+def build_report(client: Client) -> Json:
+    """Return the result's key with the swarm's id and the client's predictions, for the action plugin."""
+    predicted = client.predicted if isinstance(client, PreviewClient) else {}
+    # As a key, because Ansible masks the parts of values that equal a secret.
+    return {KEY: {json.dumps({"swarm": client.swarm_id, "predicted": predicted}): ""}}
+
+
 class DeclaringModule(CompatibleModule):
     """Reports which swarm it has reached, and in check mode what it would change, if its action plugin asks.
 
@@ -44,11 +51,7 @@ class DeclaringModule(CompatibleModule):
         return self._client
 
     def _build_report(self) -> Json:
-        if self._run is None or self._client is None:
-            return {}
-        predicted = self._client.predicted if isinstance(self._client, PreviewClient) else {}
-        # As a key, because Ansible masks the parts of values that equal a secret.
-        return {KEY: {json.dumps({"swarm": self._client.swarm_id, "predicted": predicted}): ""}}
+        return {} if self._run is None or self._client is None else build_report(self._client)
 
     def exit_json(self, **result: Any) -> None:
         super().exit_json(**result, **self._build_report())

@@ -222,6 +222,9 @@ class _EntryModule:
         self.warn = warn
         self.no_log_values: set[str] = set()
 
+    def make_client(self, path: str, timeout: int, check_mode: bool) -> _client.Client:
+        return self.params.get("client") or _client.Client(path, timeout, check_mode=check_mode)
+
     def fail_json(self, msg: str, **result: Any) -> None:
         raise EntryFailed(msg, result)
 

@@ -18,8 +18,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _declaration
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
+from ansible_collections.swarm.cluster.plugins.module_utils._preview import PreviewClient
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_plan import Plan
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner, release_shared
@@ -41,6 +42,7 @@ class Workloads:
 
     def __init__(self, module: Any, entries: list[Entry]) -> None:
         self.report = Report()
+        self.preview: Json = {}  # in check mode, the result's key with the predictions for later tasks
         self._params = module.params
         self._check_mode = module.check_mode
         self._entries = entries
@@ -77,6 +79,7 @@ class Workloads:
         self.report.changes += [f"adopt {entry.label}" for entry in plan.list_adopted(record)]
         if self._check_mode:
             self._predict(plan, undeclared)
+            self._build_preview(plan)
             return None
         state: Json = {"undeclared": [one.key for one in undeclared], "pending": {}, "errors": []}
         self._create_prerequisites(plan, record, state)
@@ -157,6 +160,15 @@ class Workloads:
         planned = {("service", spec["Name"].lower()) for spec in plan.list_specs()}
         others = [one.spec for key, one in objects.items() if one.kind == "service" and key not in planned]
         self._clean_up(objects, {one.key for one in undeclared}, [*others, *plan.list_specs()])
+
+    def _build_preview(self, plan: Plan) -> None:
+        """Predict the networks, secrets and configs, which the services of later tasks may use."""
+        client = PreviewClient(self._client.path, self._client.timeout, {})
+        client.swarm_id = self._client.swarm_id
+        for run in plan.runs:
+            if run.entry.kind in ("network", "secret", "config") and run.result.get("changed"):
+                EntryRun(run.entry, {**self._connection, "client": client}, check_mode=True).run()
+        self.preview = _declaration.build_report(client) if client.predicted else {}
 
     def _apply(self, planned: EntryRun, plan: Plan, state: Json) -> set[Key]:
         """Return the objects that the entry has made or adopted."""

@@ -168,7 +168,7 @@ def main() -> None:
             result["nodes"] = _client.Client.of(module).get("/nodes")
         except _client.ApiError as error:
             module.warn(f"could not list the nodes for the summary: {error}")
-    module.exit_json(**result)
+    module.exit_json(**result, **workloads.preview)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, find_cut_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 
 # The options that only name or address an object.
 NAMES = frozenset(
@@ -55,7 +55,8 @@ class PrivateOptionsModule(AnsibleModule):
 
     def fail_json(self, msg: str, **result: Any) -> None:
         if hasattr(self, "params"):  # the constructor fails, too
+            # An error may quote a log. Ansible masks only whole values, and from 2.22 on only long ones.
+            secrets = expand_secrets(self.no_log_values)
+            msg, result = mask_secrets([msg, result], secrets)
             result["invocation"] = {"module_args": self._hide_options()}
-            self.no_log_values.update(expand_secrets(self.no_log_values))  # an error may quote a log
-            self.no_log_values.update(find_cut_secrets([msg, result], self.no_log_values))
         super().fail_json(msg, **result)

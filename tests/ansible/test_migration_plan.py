@@ -70,7 +70,7 @@ def test_interrupted_migration_is_completed_and_never_rolled_back(level, hosts, 
     }
     worker["Status"]["State"] = "down"
     planned = migration_plan.plan(SwarmSurvey(members, level, [manager, worker] if level else []))
-    assert (planned["hosts"], planned["finished"], planned["is_reversible"]) == (hosts, finished, False)
+    assert (planned["hosts"], planned["completed"], planned["is_reversible"]) == (hosts, finished, False)
 
 
 @pytest.mark.parametrize(

@@ -74,7 +74,7 @@
     - name: Remove the copies of an interrupted run
       swarm.cluster.swarm_migration:
         step: finish
-      when: inventory_hostname in cluster_migration.finished
+      when: inventory_hostname in cluster_migration.completed
 
     - name: Restore the heartbeat period after an interrupted run
       ansible.builtin.import_tasks: tasks/release_heartbeat.yml

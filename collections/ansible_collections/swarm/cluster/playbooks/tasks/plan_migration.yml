@@ -12,6 +12,7 @@
 - name: Select the hosts to migrate
   swarm.cluster.swarm_migration:
     step: plan
+    restart_leased: "{{ cluster_restart_leased | default(false) | bool }}"
   run_once: true
   any_errors_fatal: true
   register: cluster_migration

@@ -27,13 +27,13 @@ def check(run: SiteRun) -> Json:
     return {}
 
 
-def plan(run: SiteRun) -> Json:
+def plan(run: SiteRun, *, restart_leased: bool) -> Json:
     inspected = run.get("cluster_inspected")
     survey = survey_swarm(run, inspected.get("nodes", []))
     managers = node_states.select_hosts(run.templar, run.variables, run.list_group("managers"))
     absent = [host for host in managers if host not in run.active_hosts]
     problem = "\n".join(migration_plan.list_absences(survey, absent))
-    if not problem and not boolean(run.get("cluster_restart_leased", False)):
+    if not problem and not restart_leased:
         leased, has_format_1 = inspected.get("leased", {}), inspected.get("has_format_1", False)
         problem = migration_plan.describe_leases(survey, leased, has_format_1=has_format_1)
     if problem:
@@ -43,7 +43,12 @@ def plan(run: SiteRun) -> Json:
 
 class ActionModule(NormalAction):
     def run(self, tmp: str | None = None, task_vars: Any = None) -> dict[str, Any]:
-        decide = {"plan": plan, "check": check}.get(self._task.args.get("step"))
-        if decide is None:
+        arguments = self._task.args
+        if arguments.get("step") not in ("plan", "check"):
             return dict(super().run(tmp, task_vars))
-        return {"changed": False, **decide(SiteRun(self._templar, task_vars))}
+        run, restart_leased = (
+            SiteRun(self._templar, task_vars),
+            boolean(arguments.get("restart_leased", False)),
+        )
+        result = plan(run, restart_leased=restart_leased) if arguments["step"] == "plan" else check(run)
+        return {"changed": False, **result}

@@ -60,6 +60,11 @@ options:
     description: For V(verify), the name of the installed version that these nodes must run.
     type: str
     version_added: 0.13.0
+  restart_leased:
+    description: For V(plan), accept that the restart kills the tasks with a lease.
+    type: bool
+    default: false
+    version_added: 0.13.0
   unlock_key:
     description: For V(start) and V(verify), the key that V(hold) returned.
     type: str
@@ -352,6 +357,7 @@ def main() -> None:
             "files": {"type": "list", "elements": "path", "default": []},
             "nodes": {"type": "list", "elements": "str", "default": []},
             "version": {"type": "str"},
+            "restart_leased": {"type": "bool", "default": False},
             "unlock_key": {"type": "str", "default": "", "no_log": True},
         },
         supports_check_mode=True,

@@ -94,7 +94,7 @@ def plan(survey: SwarmSurvey) -> Json:
         "hosts": hosts,
         "nodes": nodes,
         "running": running,
-        "finished": [host for host in unfinished if host not in hosts],
+        "completed": [host for host in unfinished if host not in hosts],
         "backs_up": survey.is_old,
         # A node that the swarm has refused gains nothing from its previous version.
         "is_reversible": not has_started if survey.is_old else not managers and len(running) == len(nodes),

@@ -79,6 +79,6 @@ def describe_missing(recorded: Collection[str]) -> str:
     return (
         f"an earlier run took {', '.join(sorted(recorded))} from the group_vars and host_vars beside your "
         "playbook. This run finds no such files, and would reset these settings: start it in the directory "
-        "of your playbook. If you have moved or deleted the files, run site.yml once with --extra-vars "
-        "swarm_keep_settings=false"
+        "of your playbook. If you have moved or deleted the files, run swarm.cluster.site once with "
+        "--extra-vars swarm_keep_settings=false"
     )

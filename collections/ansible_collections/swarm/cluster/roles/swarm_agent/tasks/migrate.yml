@@ -85,9 +85,11 @@
         - name: Decide whether to roll back
           ansible.builtin.set_fact:
             swarm_agent_rolled_back: >-
-              {{ swarm_agent_migration.is_reversible
-                 and swarm_agent_migration.hosts | map('extract', hostvars)
-                     | map(attribute='swarm_agent_assessed.can_revert', default=swarm_agent_started is not defined) is all }}
+              {{ swarm_agent_migration.is_reversible and swarm_agent_revertible is all }}
+          vars:
+            swarm_agent_revertible: >-
+              {{ swarm_agent_migration.hosts | map('extract', hostvars)
+                 | map(attribute='swarm_agent_assessed.can_revert', default=swarm_agent_started is not defined) }}
 
         - name: Restore the previous version and its state
           swarm.cluster.swarm_migration:
@@ -122,8 +124,9 @@
         msg: >-
           The upgrade failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
           Correct the error above and run the playbook again.
-          {{ swarm_agent_heartbeat_note if hostvars[swarm_agent_migration.hosts[0]].swarm_agent_released.held | default(false) else '' }}
+          {{ swarm_agent_heartbeat_note if swarm_agent_is_held else '' }}
       vars:
+        swarm_agent_is_held: "{{ hostvars[swarm_agent_migration.hosts[0]].swarm_agent_released.held | default(false) }}"
         swarm_agent_heartbeat_note: >-
           Until then the heartbeat period stays at 5 minutes, which delays the detection of failed hosts.
       when: swarm_agent_rolled_back is defined

@@ -258,7 +258,8 @@ def _posted(url: str, body: bytes, context: ssl.SSLContext) -> bytes:
         with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=context) as answer:  # noqa: S310
             return _read(answer)
     except urllib.error.HTTPError as refusal:
-        return _read(refusal)
+        with refusal:
+            return _read(refusal)
 
 
 def _read(answer: Any) -> bytes:

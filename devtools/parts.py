@@ -87,7 +87,7 @@ _MEMBER = _LOOP + _core("node/ manager/ ca/ rpc/ environment.py extensions.py co
 _MEMBER += _daemon(
     "wiring/ data/backups/leader/ diagnostics/leader/ diagnostics/views/ images/image_sources.py"
 )
-_NETWORK = _core("network/ netd/")
+_NETWORK = _core("network/ netd/") + _daemon("netd/")
 _API = _daemon(
     "core/api/ access/api/ data/api/ data/backups/api/ diagnostics/api/ https/api/ images/api/ stacks/api/"
 )

@@ -106,7 +106,7 @@ def test_task_that_does_not_return_stops_the_run(run):
     async def scenario(cluster):
         started = await cluster.step("start")
         await cluster.set_availability("drain")
-        await cluster.deploy("db", reservations={"cpus": 99})
+        await cluster.deploy("db", reservations={"cpus": 99}, exclusive=False)
         result = await cluster.step("finish", replicas=started["replicas"], wait_timeout=0)
         assert "tasks of db did not start" in result["msg"]
 

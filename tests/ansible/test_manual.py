@@ -209,6 +209,8 @@ def test_ansible_accepts_all_plays_tasks_and_inventories(tmp_path):
         if not {"hosts", "ansible.builtin.import_playbook"} & plays[0].keys():
             plays = [{"hosts": "all", "tasks": [{"block": [task]} for task in plays if "listen" not in task]}]
             plays[0]["handlers"] = [task for task in yaml.safe_load(text) if "listen" in task]
+        for role in (role for play in plays for role in play.get("roles", ()) if str(role).isalpha()):
+            (tmp_path / "roles" / role).mkdir(parents=True, exist_ok=True)  # the reader's own
         imports.append({"import_playbook": write_file(f"{place}.yml", yaml.safe_dump(plays))})
     command = [Path(sys.executable).with_name("ansible-playbook"), "--syntax-check"]
     command += [
@@ -288,7 +290,7 @@ def test_playbook_has_the_options_of_its_command(text):
         (check_document, "swarm_services: [{name: web, image: a, replica: 2}]", "replica"),
         (check_document, "swarm_agent_volume: true", "swarm_agent_volume"),
         (check_document, "- swarm.cluster.swarm_stack: {name: a, compose: [a], prun: true}", "prun"),
-        (check_document, "- tasks: [swarm.cluster.swarm_secret: {data: a}]", "name"),
+        (check_document, "- tasks: [swarm.cluster.swarm_secret: {data: hush}]", "name"),
         (check_mention, "swarmctl volume restore --from", "--from"),
         (check_mention, "swarmctl volume undo", "undo"),
         (

@@ -308,9 +308,10 @@ class Host:
         self.calls.append("module")
         with patch_module_args(module_args | {"_ansible_check_mode": self.check}), pytest.raises(SystemExit):
             swarm_program.main()
-        output = self.capsys.readouterr().out
-        self.output += output
-        return json.loads(output)
+        result = json.loads(self.capsys.readouterr().out)
+        result.pop("_ansible_new_secrets", None)  # as the controller does
+        self.output += json.dumps(result)
+        return result
 
     def transfer(self, local, remote):
         self.calls.append("upload")

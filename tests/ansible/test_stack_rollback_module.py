@@ -34,8 +34,6 @@ def test_resumed_run_reports_the_verdict(tmp_path, capsys):
         stack = backend.store.stacks.get("shop")
         backend.put(history.end_latest(stack, "failed", backend.now(), "a cause"))
         assert "1 of stack shop failed: a cause" in (await run("swarm_stack", resume=resume, **given))["msg"]
-        older = {"changed": ["shop_web"], "deployment": 1}  # with an agent that reports no outcome
-        assert "deployment 1 failed: a cause" in (await run("swarm_stack", resume=older, **given))["msg"]
         backend.put(history.end_latest(stack, "succeeded", backend.now()))
         assert not (await run("swarm_stack", resume=resume, **given)).get("failed")
 

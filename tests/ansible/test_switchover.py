@@ -150,5 +150,5 @@ def test_playbooks_switch_before_they_drain_or_restart():
     plays = {
         play["name"]: play for play in yaml.safe_load((COLLECTION / "playbooks/upgrade.yml").read_text())
     }
-    upgrade = list_names(plays["Upgrade agents one at a time"]["tasks"][0]["block"])
+    upgrade = list_names(plays["Upgrade agents one at a time"]["tasks"][-1]["block"])
     assert upgrade.index("Switch data to its standbys") < upgrade.index("Upgrade the agent")

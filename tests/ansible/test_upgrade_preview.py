@@ -21,4 +21,4 @@ def test_one_working_manager_is_asked_with_the_new_rules(tmp_path, mode):
     assert run.output.count("db: host path /srv/db") == 1, run.output
     calls = [call for call in run.list_calls() if call[1] not in ("probe", "swarm_host_info")]
     assert calls[:2] == [("m1", "swarm_upgrade_info")] * 2
-    assert {module for _, module in calls[2:]} == {"swarm_program"}
+    assert {module for _, module in calls[2:]} == {"swarm_program"}, run.output

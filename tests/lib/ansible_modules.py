@@ -35,10 +35,11 @@ def run_module(
     with (
         patch_module_args(words),
         mock.patch.object(AnsibleModule, "warn", lambda _module, text: warnings.append(text)),
-        mock.patch("ansible.module_utils.basic._debug"),  # its signal handler needs the main thread
+        mock.patch("signal.signal"),  # AnsibleModule sets a handler, which only the main thread may do
         pytest.raises(SystemExit),
     ):
         module.main()
     result: dict[str, Any] = json.loads(capsys.readouterr().out)
     result.pop("invocation", None)
+    result.pop("_ansible_new_secrets", None)  # the controller takes them out, to mask its output
     return {**result, "warnings": warnings}

@@ -29,7 +29,9 @@ def test_section_exists(section):
 def test_section_is_printed_only_on_a_terminal(monkeypatch, is_terminal, added):
     monkeypatch.setattr(doctor, "is_terminal", lambda: is_terminal)
     finding = {"Code": "NODE_FULL", "Node": "w1", "What": "cause", "Means": "effect", "Do": "fix"}
-    assert doctor.format_finding(finding) == ["NODE_FULL  w1: cause", "    effect", "    -> fix", *added]
+    finding["Severity"] = "warning"
+    lines = ["NODE_FULL  w1: cause", "    warning: effect", "    -> fix"]
+    assert doctor.format_finding(finding) == [*lines, *added]
 
 
 def test_errors_in_headings_occur_in_the_source():

@@ -5,13 +5,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import pty
 import re
-import struct
-import sys
-import termios
 from collections.abc import Awaitable, Callable
-from fcntl import ioctl
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +21,7 @@ from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import MOST_ROWS, ProgressDisplay, Sight, watch
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import UpdateStatus
-from tests.unit.cli.test_top import press, until
+from tests.unit.cli.test_top import press, start_in_terminal, until
 from tests.unit.core.api.backend_double import NODE_ID, House, play, replace
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create, image, update, with_nodes
 
@@ -225,16 +220,12 @@ class Terminal:
     """A command in a terminal of 60 columns and 6 rows."""
 
     def __init__(self, path: str, *words: str, colour: bool) -> None:
-        self._child, self.end = pty.fork()
-        if not self._child:
-            environment = {k: v for k, v in os.environ.items() if k not in ("NO_COLOR", "COLUMNS", "LINES")}
-            environment |= {"TERM": "xterm"} | ({} if colour else {"NO_COLOR": "1"})
-            ctl = [sys.executable, "-m", "swarm_agent.cli", "--socket", path, *words]
-            os.execve(sys.executable, ctl, environment)
-        ioctl(self.end, termios.TIOCSWINSZ, struct.pack("HHHH", 6, 60, 0, 0))
+        environment = {k: v for k, v in os.environ.items() if k not in ("NO_COLOR", "COLUMNS", "LINES")}
+        environment |= {"TERM": "xterm"} | ({} if colour else {"NO_COLOR": "1"})
+        self._child, self.end = start_in_terminal(path, *words, size=(6, 60), env=environment)
 
     def code(self) -> int:
-        found = os.waitstatus_to_exitcode(os.waitpid(self._child, 0)[1])
+        found = self._child.wait()
         os.close(self.end)
         return found
 

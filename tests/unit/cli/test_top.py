@@ -9,6 +9,7 @@ import pty
 import re
 import select
 import struct
+import subprocess
 import sys
 import termios
 import time
@@ -147,12 +148,7 @@ def test_it_in_a_terminal(tmp_path: Path) -> None:
         ]
 
         def use() -> list[str]:
-            child, terminal = pty.fork()
-            if not child:
-                os.execv(
-                    sys.executable, [sys.executable, "-m", "swarm_agent.cli", "--socket", home.path, "top"]
-                )
-            ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 100, 0, 0))
+            child, terminal = start_in_terminal(home.path, "top", size=(24, 100))
             seen = [
                 until(terminal, "db "),
                 press(terminal, "n", "host2"),
@@ -163,7 +159,7 @@ def test_it_in_a_terminal(tmp_path: Path) -> None:
             ]
             os.write(terminal, b"xq")
             seen.append(until(terminal, "\x1b[?1049l"))
-            assert os.waitpid(child, 0)[1] == 0
+            assert child.wait() == 0
             os.close(terminal)
             return seen
 
@@ -175,6 +171,16 @@ def test_it_in_a_terminal(tmp_path: Path) -> None:
 def press(terminal: int, key: str, text: str) -> str:
     os.write(terminal, key.encode())
     return until(terminal, text)
+
+
+def start_in_terminal(path, *words, size, env=None):
+    """Return the process of swarmctl and our end of its controlling terminal."""
+    ours, theirs = pty.openpty()
+    ioctl(ours, termios.TIOCSWINSZ, struct.pack("HHHH", *size, 0, 0))
+    command = ["setsid", "--ctty", sys.executable, "-m", "swarm_agent.cli", "--socket", path, *words]
+    process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=env)
+    os.close(theirs)
+    return process, ours
 
 
 def until(terminal: int, text: str) -> str:

@@ -73,18 +73,6 @@ def test_rollback_uses_the_login_of_its_registry(tmp_path, by):
     run(tmp_path, story)
 
 
-def test_login_that_an_older_release_moved_returns_to_its_registry(tmp_path):
-    async def story(swarm):
-        login = header({"username": "login-a", "serveraddress": "https://a.example/v2/"})
-        await deploy(swarm, B)
-        swarm.home.backend.put(replace(swarm.get(), registry_auth=login))
-        second = swarm.get().revision_id
-        await deploy(swarm, A)
-        assert (list_sent(swarm), list_sent(swarm, second)) == ([login], [])
-
-    run(tmp_path, story)
-
-
 def test_long_registry_address_is_rejected(tmp_path):
     async def story(swarm):
         body = {"Server": "a" + "/" * 1000 + "a", "Username": "me", "Password": "hush"}

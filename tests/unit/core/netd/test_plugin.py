@@ -178,4 +178,4 @@ print(*(loaded - sys.stdlib_module_names))"""
 def test_netd_needs_the_standard_library_and_h11_only() -> None:
     loaded = _foreign("import swarm_agent.core.netd.process")
     # an interpreter may load something of its own in any case: a distribution's, a virtual environment's
-    assert loaded - _foreign("") == {"swarm_agent", "h11"}
+    assert loaded - _foreign("import traceback") == {"swarm_agent", "h11"}

@@ -8,8 +8,7 @@ import pytest
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.objects import features
 from tests.unit.stacks.api import test_relative_mounts
-from tests.unit.stacks.api.test_live_files import start_and_survey
-from tests.unit.stacks.api.test_writable_mounts import start
+from tests.unit.stacks.api.test_writable_mounts import start, start_and_survey
 
 run = test_relative_mounts.run
 

@@ -6,15 +6,12 @@ import shutil
 import pytest
 
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.data_surveys import DataReport
 from swarm_agent.core.objects.spec.project_files import DATA_LABEL
-from swarm_agent.data.node.project_files.mount_folders import MountFolders
-from swarm_agent.data.node.project_files.project_mounts import preview_seeds
 from tests.ansible.test_credentials import Modules
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_relative_mounts
 from tests.unit.stacks.api.test_stack_defaults import set_label
-from tests.unit.stacks.api.test_writable_mounts import VolumeEngine, start
+from tests.unit.stacks.api.test_writable_mounts import start, start_and_survey
 
 run = test_relative_mounts.run
 VOLUME = "shop_dir.data.Files"
@@ -32,18 +29,6 @@ def set_nodes(shop, **fields):
 
 def read(volume):
     return {one.name: one.read_text() for one in volume.iterdir() if not one.name.startswith(".")}
-
-
-async def start_and_survey(shop):
-    """Start the task, and let the leader's queries reach its volume. Return the volume's folder."""
-
-    async def survey(query):
-        seeds = await preview_seeds(VolumeEngine(volume), query.seeds, MountFolders())
-        return {node: DataReport(seeds=seeds) for node in query.nodes}
-
-    volume = (await start(shop))[1]
-    shop.home.backend.survey_data = survey
-    return volume
 
 
 async def go_live(shop, top="", count=1):

@@ -6,9 +6,12 @@ import pytest
 
 from swarm_agent.access.policy.admission import list_revision_violations
 from swarm_agent.core.dispatcher.assignments import assignment, pieces
+from swarm_agent.core.objects.data_surveys import DataReport
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.project_mounts import preview_seeds
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_relative_mounts
@@ -46,6 +49,18 @@ async def start(shop):
     return mounts, engine.folder
 
 
+async def start_and_survey(shop):
+    """Start the task, and let the leader's queries reach its volume. Return the volume's folder."""
+
+    async def survey(query):
+        seeds = await preview_seeds(VolumeEngine(volume), query.seeds, MountFolders())
+        return {node: DataReport(seeds=seeds) for node in query.nodes}
+
+    volume = (await start(shop))[1]
+    shop.home.backend.survey_data = survey
+    return volume
+
+
 def test_folder_keeps_what_the_service_writes(run):
     async def story(shop):
         shop.put("conf/app.conf", b"one")
@@ -53,6 +68,7 @@ def test_folder_keeps_what_the_service_writes(run):
         assert shop.service.spec.labels["swarm-agent.volume-affinity"] == "require"
         mounts, volume = await start(shop)
         assert (mounts, (volume / "app.conf").read_text()) == ((), "one")
+        await start_and_survey(shop)
         (volume / "state").write_text("kept")
         shop.put("conf/app.conf", b"two")
         assert "is mounted instead of volume" not in await shop.mount("./conf:/conf", more="scale: 2")
@@ -93,6 +109,7 @@ def test_file_keeps_what_the_service_writes(run):
         file = volume / "file"
         assert (mounts, file.read_text()) == ((), "")
         file.write_text("keys")
+        await start_and_survey(shop)
         if not os.geteuid():  # a colleague's checkout
             os.chown(shop.folder / "acme.json", 1234, 1234)
         assert "nothing has changed" in await shop.mount("./acme.json:/a")
@@ -105,6 +122,9 @@ def test_file_keeps_what_the_service_writes(run):
             assert (shop.sources, file.read_text()) == ([name], "keys")
         shop.put("acme.json", b"edited")
         await shop.mount("./acme.json:/a")
+        await start(shop)
+        assert file.read_text() == "keys"
+        await shop.deploy("--yes")
         await start(shop)
         assert file.read_text() == "edited"
         assert [one.read_text() for one in (volume / ".swarm-agent-replaced").glob("file.*")] == ["keys"]

@@ -163,7 +163,7 @@ class SimStorage:
         while action in self.hangs:
             await asyncio.sleep(1)
         if error := self.errors.get(action) or self.errors.get((action, step.volume)):
-            raise SwarmError(error)
+            raise error if isinstance(error, SwarmError) else SwarmError(error)
         report = await self._apply(step)
         # Like the real executor, it reports no error once it has replaced the data of a restore or adoption.
         replaced = action in ("activate", "adopt") and step.operation in ("restore", "adopt")

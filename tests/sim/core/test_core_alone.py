@@ -11,8 +11,9 @@ from swarm_agent.core.api.routes import ROUTES
 from swarm_agent.core.api.routing import RouteTable, add_dry_runs
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
-from swarm_agent.core.extensions import Extensions
+from swarm_agent.core.extensions import Extensions, StoredForms
 from swarm_agent.core.manager.extensions import ManagerExtensions
+from swarm_agent.core.store.replay import StateReader
 from tests.lib.sim_cluster import simulation
 
 REPLICAS = 5
@@ -34,7 +35,8 @@ def build_no_extensions():
     api = ApiExtensions(
         routes=RouteTable(add_dry_runs(*ROUTES)), load_manager=lambda: commands, client_ca=None
     )
-    return build_empty(Extensions, load_manager=lambda: manager, api=api)
+    forms = StoredForms(StateReader(), dict, dict, bytes)
+    return build_empty(Extensions, load_manager=lambda: manager, api=api, stored_forms=forms)
 
 
 def list_images(cluster):

@@ -29,7 +29,7 @@ def test_healthy_start_has_no_unsuitable_node(tmp_path):
         assert "host path /srv/uploads" in seen
         await c.until_running("shop_a", 1)
 
-    play(story, 12)
+    play(story)
 
 
 @pytest.mark.parametrize(
@@ -45,4 +45,4 @@ def test_task_that_no_node_takes_is_reported(tmp_path, fields, delay_s):
         await asyncio.sleep(delay_s)
         assert "no suitable node" in await watch(c, 1)
 
-    play(story, 12)
+    play(story)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup, VolumeOperation
-from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeReport
 from swarm_agent.data.backups.control import backups
 from tests.sim.data.test_sim_volume_safety import back_up_swarm, restore_swarm
 from tests.sim.data.test_sim_volumes import BACKED_UP, PREFIX, simulate
@@ -124,7 +124,7 @@ async def change_the_password(world):
     assert [step.remove_keys for step in steps] == [False, True]
     assert await world.list_findings() == {}
 
-    world.storages[source].errors["forget"] = "repository /repository/data is damaged: a pack is missing"
+    world.storages[source].errors["forget"] = DamagedBackup("a pack is missing")
     await world.run("backup")
     assert "VOLUME_BACKUP_DAMAGED" in await world.list_findings()
 

@@ -82,6 +82,11 @@ def test_old_agent_is_refused_before_any_change(run, responses, command, options
     assert all(line.startswith("GET ") for line in requests)
 
 
+def test_module_refuses_a_manager_of_docker_swarm(run):
+    responses = {"GET /info": {"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}}}
+    assert "belongs to Docker's own Swarm mode" in run(responses, "swarm_secret_info")[0]
+
+
 def test_restore_is_not_sent_to_an_old_agent(run, tmp_path):
     for name in ("backup", "key"):
         (tmp_path / name).write_text("x" * 64)

@@ -320,6 +320,8 @@ def require_manager(client, any_release=False):
         info = client.get("/info")
     if is_manager(info):
         client.swarm_id = (info["Swarm"].get("Cluster") or {}).get("ID", "")
+        if not (any_release or client.is_accepted) and "FeatureLevel" not in info["Swarm"]:
+            raise ApiError("%s belongs to Docker's own Swarm mode: use the socket or context of swarm-agent" % client.path)
         if not (any_release or client.is_accepted) and (refusal := _release_check.judge_level(info["Swarm"]["FeatureLevel"])):
             raise ApiError(refusal)
         return info

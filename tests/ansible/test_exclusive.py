@@ -355,6 +355,12 @@ def test_job_without_a_record_stays_done_and_keeps_no_option_silently(swarm):
     assert _declared_options.read(read_spec(swarm)) is None
 
 
+def test_service_of_a_stack_gets_no_record(swarm):
+    swarm.deploy({"web": "web:1"})
+    declare(swarm, "web:2", name="shop_web")
+    assert _declared_options.read(read_spec(swarm, "shop_web")) is None
+
+
 def test_every_option_has_its_field():
     individual = {name.partition(".")[0] for name in _declared_options.OPTIONS.values() if "." in name}
     names = {

@@ -43,6 +43,10 @@ def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tupl
         time.sleep(POLL_S)
 
 
+def pause() -> None:
+    time.sleep(POLL_S)
+
+
 def _has_no_cause(outcome: Json) -> bool:
     return outcome["State"] == "pending" and not outcome["TaskID"] and outcome["Reason"] != "rolling_back"
 

@@ -5,6 +5,8 @@
    specification, and later tasks add the options that they state.
 2. Without the label, nobody knows who has set an option, so all count as declared, except the count.
 3. An omitted option matters only if resetting it would change the service.
+4. A stack's service gets no label, because its file declares options too. The stack policies of 0.12 would
+   also refuse it.
 """
 
 from __future__ import annotations
@@ -60,6 +62,8 @@ def read(spec: Json) -> set[str] | None:
 
 def write(spec: Json, declared: set[str] | None) -> Json:
     """Return the spec with this record, or without one."""
+    if "com.docker.stack.namespace" in (spec.get("Labels") or {}):
+        declared = None
     if declared is None and read(spec) is None:
         return spec
     text = None if declared is None else ",".join(sorted(declared))

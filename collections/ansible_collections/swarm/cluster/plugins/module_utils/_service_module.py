@@ -270,7 +270,7 @@ class ServiceModule:
         kinds = self.list_named_kinds()
         if "job" in self.params["mode"] or not self.versions.list_skipped(after, before, kinds):
             return []
-        _change.time.sleep(_change.POLL_S)  # the swarm may be about to apply a version that is new
+        _change.pause()  # the swarm may be about to apply a version that is new
         return _content_versions.CurrentVersions(self.client, self.renewed).list_skipped(after, before, kinds)
 
     def send_update(self, service: Json, spec: Json, more: Json | None = None) -> None:

@@ -2,6 +2,7 @@
 
 ansible-test makes its virtual environments with a ``get-pip.py`` that it fetches from a site of its own; what lies in its cache
 already is not fetched. The stand-in below takes Python's own pip, which then asks the package index alone.
+Only the check ``pylint`` needs another site: ansible-core 2.22 takes its dependency dill from GitHub.
 
 Without arguments, the check of ``galaxy_import`` follows.
 """
@@ -35,7 +36,7 @@ SKIPPED = ("pslint",)
 def main() -> int:
     cache = HOME / ".ansible" / "test" / "cache"
     cache.mkdir(parents=True, exist_ok=True)
-    (cache / "get_pip_24_2.py").write_text(STAND_IN)
+    (cache / "get_pip_25_2.py").write_text(STAND_IN)
     # ansible-test takes what git does not ignore; a copy outside of the project's git holds just the collection.
     with tempfile.TemporaryDirectory() as scratch:
         copy = Path(scratch) / "ansible_collections" / "swarm" / "cluster"

@@ -7,7 +7,6 @@ import contextlib
 import difflib
 import ipaddress
 import json
-import os
 import re
 from pathlib import Path
 

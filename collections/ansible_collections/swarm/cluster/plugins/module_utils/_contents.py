@@ -128,7 +128,9 @@ class ContentModule:
             self.client.change(
                 "POST", "/%ss/%s/update" % (self.kind, row["ID"]), {"version": now["Version"]["Index"]}, dict(now["Spec"], Labels=labels)
             )
-        outdated, warnings, tracking = _content_versions.find_outdated_services(self.client, (self.kind, self.name), versions, number, self.params.get("listed_stacks", ()))
+        outdated, warnings, tracking = _content_versions.find_outdated_services(
+            self.client, (self.kind, self.name), versions, number, self.params.get("listed_stacks", ())
+        )
         for warning in warnings:
             self.module.warn(warning)
         if tracking:

@@ -50,7 +50,7 @@ _SECTIONS = (
 OPTIONS: dict[Path, str] = {
     (*filter(None, section.split(".")), field or option.title().replace("_", "")): parent + option
     for parent, section, words in _SECTIONS
-    for option, _, field in (word.partition("=") for word in words.split())
+    for option, _equals, field in (word.partition("=") for word in words.split())
 }
 
 
@@ -74,7 +74,7 @@ def list_stated(params: Json) -> set[str]:
     """Return the options that a task states. ``env`` stands for ``env_files`` too."""
 
     def is_stated(option: str) -> bool:
-        parent, _, name = option.rpartition(".")
+        parent, _dot, name = option.rpartition(".")
         return ((params[parent] or {}) if parent else params).get(name) is not None
 
     stated = set(filter(is_stated, ("image", "mode", *OPTIONS.values())))

@@ -19,7 +19,7 @@ def decode_text(data: bytes) -> str:
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as err:
-        line = err.object[: err.start].count(b"\n") + 1
+        line = err.object.count(b"\n", 0, err.start) + 1
         raise UnicodeError(f"line {line} is not UTF-8 text: save the file as UTF-8") from None
     if "\0" in text:  # UTF-16 without a byte order mark can be valid UTF-8
         raise UnicodeError("it contains NUL bytes: save the file as UTF-8")

@@ -145,7 +145,8 @@ def _check_state(version: Path, unlock_key: str) -> str:
         with tempfile.NamedTemporaryFile("w") as unpinned:
             # The role refuses such a pin in the inventory, so it is about to remove this one.
             if _has_low_pin(configuration):
-                print(_PIN.sub("", configuration), file=unpinned, flush=True)
+                unpinned.write(_PIN.sub("", configuration) + "\n")
+                unpinned.flush()
                 command += ["--config", unpinned.name]
             done = _commands.run(command, CHECK_TIMEOUT_S, data=unlock_key)
     except OSError as error:

@@ -18,7 +18,8 @@ description:
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables), the task's C(environment) and O(env_files), in this order of precedence.
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
-  - Files and folders that are mounted by a relative path travel with the deployment, and are writable without C(:ro). A missing or empty folder becomes a volume.
+  - Files and folders that are mounted by a relative path travel with the deployment, and are writable without C(:ro).
+    A missing or empty folder becomes a volume.
     A path that exists on a node stays a bind mount, so use O(project_dir) for files that all nodes need.
   - A writable mount that the Compose file lists under C(x-swarm-data) receives its files only once.
   - Must run on a manager.

@@ -69,7 +69,13 @@ class Stepwise(normal.ActionModule):
             return run()
         host = task_vars["inventory_hostname"]
         conclude = (lambda before: run(0, before, is_last=True)) if self.has_jobs else None
-        return in_steps(run, timeout, lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)), extends="wait_timeout" not in arguments, conclude=conclude)
+        return in_steps(
+            run,
+            timeout,
+            lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)),
+            extends="wait_timeout" not in arguments,
+            conclude=conclude,
+        )
 
 
 def switch(arguments, name, default):

@@ -7,6 +7,7 @@ import fcntl
 import hashlib
 import os
 import platform
+import re
 import shutil
 import tempfile
 import urllib.request
@@ -20,6 +21,7 @@ from devtools.hosts.shell import Failure, run, say
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent"
 CONDA_FORGE = os.environ.get("SWARM_TEST_CONDA_FORGE", "https://conda.anaconda.org/conda-forge")
+_PYTHON_LOCK = Path(__file__).resolve().parents[2] / "roles/swarm_agent/files/python.lock"
 
 
 @contextlib.contextmanager
@@ -124,3 +126,12 @@ def unpack_conda(name: str, sha256: str, root: Path) -> None:
             archive = package.extract(f"pkg-{name}.tar.zst", scratch)
         root.mkdir(parents=True, exist_ok=True)
         run(["tar", "--extract", "--zstd", "--no-same-owner", f"--file={archive}", f"--directory={root}"])
+
+
+def unpack_portable_python(prefix: Path) -> None:
+    """Unpack the hosts' portable Python for a file tree that is used elsewhere.
+
+    Unlike the collection's installer, this writes no path into the files, and keeps ``ensurepip``.
+    """
+    for sha256, name in re.findall(r"(?m)^(\w+)  linux-64/(\S+)\.conda$", _PYTHON_LOCK.read_text()):
+        unpack_conda(name, sha256, prefix)

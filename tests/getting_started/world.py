@@ -124,7 +124,7 @@ def build_lab_variables(hosts, acme_directory, acme_ca_cert):
 
 def open_terminal(home, hosts):
     """Return the laptop's shell. It builds on the machine's engine, which gets the base image beforehand."""
-    (home / "base.tar").write_bytes(notes.build()[1].archive(f"{REGISTRY}/python:3.11-slim"))
+    (home / "base.tar").write_bytes(notes.build()[1].archive(f"{REGISTRY}/python:3.15-slim"))
     terminal = Terminal(home)
     terminal.run(f"""
         export IMAGE_PREFIX={REGISTRY}/ PATH={hosts.directory}/bin:$PATH

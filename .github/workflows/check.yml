@@ -18,7 +18,7 @@ jobs:
   check:
     runs-on: ubuntu-latest
     container:
-      image: docker.io/library/debian:13
+      image: docker.io/library/python:3.15-slim-trixie
       options: --init  # reaps the processes that tests leave without a parent
     timeout-minutes: 45
     steps:

@@ -11,12 +11,13 @@ from pathlib import Path
 from devtools.hosts import image, releases
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.images import programs
-from devtools.hosts.packages import CACHE, download_debian, list_sources
+from devtools.hosts.packages import CACHE, download_debian, list_sources, unpack_portable_python
 from devtools.hosts.shell import run
 from devtools.hosts.variants import VARIANTS
 from devtools.source_files import list_files
 
 CLONE = "/srv/clone"
+_PYTHON = "/opt/python"  # Debian's own is too old for requirements-dev.lock
 # What the demo uses of requirements-dev.lock.
 _CONTROLLER = (
     "ansible-core|bcrypt|cffi|cryptography|jinja2|markupsafe|msgspec|packaging|pycparser|pyyaml|resolvelib"
@@ -59,11 +60,12 @@ def _add_venv(root: Path) -> None:
         rf"^(?:{_CONTROLLER})==(?:.*\\\n)*.*\n", (ROOT / "requirements-dev.lock").read_text(), re.MULTILINE
     )
     (root / "tmp/pins").write_text("".join(pins))
-    python = _run_inside(root, "python3 --version").split()[1]
+    unpack_portable_python(root / _PYTHON[1:])
+    python = _run_inside(root, f"{_PYTHON}/bin/python3 --version").split()[1]
     options = ["--no-deps", "--require-hashes", "--only-binary=:all:", f"--python-version={python}"]
     run([sys.executable, "-m", "pip", "download", *options, f"-r{root}/tmp/pins", f"--dest={root}/tmp"])
     _run_inside(
         root,
-        f"cd {CLONE}; python3 -m venv .venv; .venv/bin/pip install --no-index /tmp/*.whl; "
-        "python3 -m compileall -q collections devtools",
+        f"cd {CLONE}; {_PYTHON}/bin/python3 -m venv .venv; .venv/bin/pip install --no-index /tmp/*.whl; "
+        ".venv/bin/python -m compileall -q collections devtools",
     )

@@ -1,7 +1,6 @@
 """Clean controllers and a fresh host for each test."""
 
 import ipaddress
-import sys
 import tempfile
 
 import pytest
@@ -26,7 +25,7 @@ def wheels():
 @pytest.fixture(scope="session")
 def ansible_venv(tmp_path_factory):
     venv = tmp_path_factory.mktemp("ansible")
-    run([sys.executable, "-m", "venv", str(venv)])
+    run([downloads.SYSTEM_PYTHON, "-m", "venv", str(venv)])
     source = downloads.require("ansible-2.19")
     run([f"{venv}/bin/pip", "install", "--no-index", f"--find-links={source}", "ansible-core"])
     return venv

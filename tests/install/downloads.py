@@ -15,6 +15,8 @@ from devtools.hosts.shell import run
 from tests.lib.distribution import ROOT, UserShell
 
 DIRECTORY = ROOT / ".cache/install"
+# ansible-core 2.19 supports Python 3.11 to 3.13, so it runs on the distribution's.
+SYSTEM_PYTHON = "/usr/bin/python3"
 DEBIAN_13_ANSIBLE = {"2.20": "==2.20.*", "2.21": "==2.21.*", "newest": ">=2.22"}
 DEBIAN_13 = ["--python-version=3.13", "--platform=manylinux_2_28_x86_64", "--platform=manylinux2014_x86_64"]
 
@@ -26,9 +28,9 @@ def require(name):
     return DIRECTORY / name
 
 
-def download(directory, *arguments):
-    command = [sys.executable, "-m", "pip", "download", "--only-binary=:all:", f"--dest={directory}"]
-    run([*command, *arguments], timeout=600)
+def download(directory, *arguments, python=SYSTEM_PYTHON):
+    pip = [sys.executable, "-m", "pip", f"--python={python}"]
+    run([*pip, "download", "--only-binary=:all:", f"--dest={directory}", *arguments], timeout=600)
 
 
 def download_agent_dependencies(directory):
@@ -50,7 +52,8 @@ def download_all():
         partial.mkdir()
         download_agent_dependencies(partial)
         requirements = project["project"]["dependencies"] + project["build-system"]["requires"]
-        download(partial / "packaging", "pip", "pipx", *requirements)
+        for python in (SYSTEM_PYTHON, sys.executable):
+            download(partial / "packaging", "pip", "pipx", *requirements, python=python)
         download(partial / "ansible-2.19", "ansible-core==2.19.*")
         for name, versions in DEBIAN_13_ANSIBLE.items():
             download(partial / f"ansible-{name}", *DEBIAN_13, "pip", f"ansible-core{versions}")

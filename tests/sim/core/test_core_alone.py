@@ -12,7 +12,7 @@ from swarm_agent.core.api.routing import RouteTable, add_dry_runs
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
 from swarm_agent.core.extensions import Extensions, StoredForms
-from swarm_agent.core.manager.extensions import ManagerExtensions
+from swarm_agent.core.manager.extensions import ManagerExtensions, ManagerMigrations
 from swarm_agent.core.store.replay import StateReader
 from tests.lib.sim_cluster import simulation
 
@@ -23,11 +23,16 @@ def build_empty(kind, **given):
     return kind(**{field.name: () for field in dataclasses.fields(kind)} | given)
 
 
+async def convert_nothing(*_):
+    pass
+
+
 def build_no_extensions():
     manager = build_empty(
         ManagerExtensions,
         dispatcher=build_empty(DispatcherExtensions),
         control=build_empty(ControlExtensions),
+        migrations=ManagerMigrations(StateReader(), lambda *_: [], convert_nothing, lambda *_: False),
     )
     commands = build_empty(
         ManagerApi, commands={}, questions={}, admission=build_empty(Admission), authorizer=None

@@ -55,7 +55,7 @@ def _run_child(jail: Path, source: str, target: str, file: ScannedFile, errors: 
         os.chdir("/")
         syscalls.become_file_user(file.status.st_uid, file.status.st_gid)
         code = 0 if _copy(source, target, is_wal=file.header[18:19] == b"\2") else _NOT_COPIED
-    except (OSError, sqlite3.Error) as error:
+    except Exception as error:  # noqa: BLE001 - the child cannot raise it, and the parent reports it
         os.write(errors, str(error).encode(errors="replace"))
     finally:
         os._exit(code)
@@ -69,7 +69,7 @@ def _copy(source: str, target: str, *, is_wal: bool) -> bool:
         with (
             # Closed last, because closing any descriptor of the file releases SQLite's locks.
             open(os.open(source, os.O_RDONLY | os.O_NONBLOCK), "rb") as file,
-            contextlib.closing(sqlite3.connect(uri, LOCK_TIMEOUT_S, uri=True)) as database,
+            contextlib.closing(sqlite3.connect(uri, timeout=LOCK_TIMEOUT_S, uri=True)) as database,
         ):
             # One transaction: a backup in steps begins again after each write, and may never end.
             database.execute("BEGIN")

@@ -61,6 +61,11 @@ def test_hosts_are_selected_by_release_and_level(swarm, hosts, running, is_rever
     assert list(migration_plan.list_absences(swarm, [])) == []
 
 
+def test_old_node_outside_the_run_is_named():
+    planned = migration_plan.plan(survey(11, m1=OLD, w1=OLD, w2=PREVIOUS, down=["w1"], outside=["w1", "w2"]))
+    assert (planned["hosts"], planned["left_out"]) == (["m1"], ["w1"])
+
+
 @pytest.mark.parametrize(("level", "hosts", "finished"), [(15, ["w1"], ["m1"]), (None, ["m1", "w1"], [])])
 def test_interrupted_migration_is_completed_and_never_rolled_back(level, hosts, finished):
     manager, worker = build_node("m1", NEW), build_node("w1", NEW)

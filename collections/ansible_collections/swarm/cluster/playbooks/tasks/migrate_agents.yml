@@ -13,3 +13,12 @@
         tasks_from: migrate.yml
       vars:
         swarm_agent_migration: "{{ cluster_migration }}"
+
+    - name: Name the nodes that still need the upgrade
+      ansible.builtin.debug:
+        msg: >-
+          {{ cluster_migration.hosts | join(', ') }}: upgraded.
+          {{ cluster_migration.left_out | join(', ') }}: not upgraded, and refused by the swarm until you run
+          swarm.cluster.upgrade with them.
+      run_once: true
+      when: cluster_migration.left_out | length > 0 and not ansible_check_mode

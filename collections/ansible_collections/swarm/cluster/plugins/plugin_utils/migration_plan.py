@@ -95,6 +95,9 @@ def plan(survey: SwarmSurvey) -> Json:
         "nodes": nodes,
         "running": running,
         "completed": [host for host in unfinished if host not in hosts],
+        "left_out": [
+            _get_name(node) for node in survey.nodes if _is_too_old(node) and node["ID"] not in nodes
+        ],
         "backs_up": survey.is_old,
         # A node that the swarm has refused gains nothing from its previous version.
         "is_reversible": not has_started if survey.is_old else not managers and len(running) == len(nodes),

@@ -96,5 +96,19 @@
     home: "{{ swarm_agent_ssh_keys | ansible.builtin.dirname }}"
     create_home: false
     shell: /bin/sh
-    password: "*"  # no password, but not locked: sshd refuses locked accounts
+  when: swarm_agent_ssh_account != ''
+
+# sshd refuses a locked account. With the option of the module user, Ansible would mask every * in its output.
+- name: Give the SSH account no password, without locking it
+  ansible.builtin.command:
+    argv:
+      - sh
+      - -c
+      - getent shadow "$1" | grep -q '^[^:]*:[*]:' || { usermod --password '*' "$1" && echo changed; }
+      - sh
+      - "{{ swarm_agent_ssh_account }}"
+    expand_argument_vars: false
+  timeout: 300
+  register: swarm_agent_ssh_password
+  changed_when: swarm_agent_ssh_password.stdout == 'changed'
   when: swarm_agent_ssh_account != ''

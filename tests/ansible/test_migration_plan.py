@@ -94,6 +94,16 @@ def test_missing_node_stops_the_upgrade(swarm, missing):
     assert "swarm.cluster.upgrade" in migration_plan.describe_obstacle(swarm)
 
 
+@pytest.mark.parametrize("level", [14, 15])
+def test_nodes_of_a_restored_old_backup_stop_nothing(level):
+    former = [build_node("m1", ""), build_node("m2", OLD), build_node("w1", OLD, "unknown")]
+    swarm = SwarmSurvey({"m1": build_facts(build_node("m1", NEW))}, level, former)
+    assert (migration_plan.describe_obstacle(swarm), list(migration_plan.list_absences(swarm, []))) == (
+        "",
+        [],
+    )
+
+
 def test_host_that_the_swarm_has_removed_stops_the_upgrade():
     swarm = survey(11, m1=OLD, w1=OLD)
     (problem,) = migration_plan.list_absences(swarm._replace(nodes=swarm.nodes[:1]), [])

@@ -39,6 +39,9 @@ class SwarmSurvey(NamedTuple):
     def list_needed_nodes(self) -> list[Json]:
         if self.is_old:
             return [node for node in self.nodes if _is_up(node) or node["Spec"]["Role"] == "manager"]
+        # Only the previous release admits older nodes. Otherwise their state is stale, as after a restore.
+        if not any(map(_is_previous_manager, self.nodes)):
+            return []
         return [node for node in self.nodes if _is_up(node) and _is_too_old(node)]
 
 
@@ -62,6 +65,12 @@ def _is_too_old(node: Json) -> bool:
     return bool(
         _upgrade.is_too_old(version) if version else description.get("Engine", {}).get("EngineVersion")
     )
+
+
+def _is_previous_manager(node: Json) -> bool:
+    version = (node.get("Description") or {}).get("AgentVersion") or ""
+    is_previous = version.split(".")[:2] == _upgrade.PREVIOUS_NAME.split(".")[:2]
+    return bool(is_previous and node["Spec"]["Role"] == "manager")
 
 
 def _get_name(node: Json) -> str:

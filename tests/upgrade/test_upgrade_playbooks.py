@@ -308,7 +308,9 @@ def check_backup_restores(swarm):
     assert all(re.search(rf"service +{name} +\d+ of", output) for name in SERVICES)
     wait_for("a new row", lambda: any(map(str.isdigit, read_writer_log(swarm))), timeout=300, every=2)
     assert set(rows) < set(query(swarm, "select id from orders").split())
-    assert list(find_losses(objects, read_objects(swarm))) == []
+    restored = read_objects(swarm)
+    assert not {*objects["/swarm"].pop("JoinTokens").values()} & {*restored["/swarm"]["JoinTokens"].values()}
+    assert list(find_losses(objects, restored)) == []
 
 
 def read_state(swarm, number):

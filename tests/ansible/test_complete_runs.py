@@ -73,7 +73,7 @@ class Repository:
 
     def run(self, plays, *words, **more):
         """Return the result of swarm_leftovers."""
-        lines = self.start(plays, *words, **more).lines
+        lines = self.lines = self.start(plays, *words, **more).lines
         [line] = (line for line in lines if '"RESULT ' in line)
         return json.loads(base64.b64decode(line.split()[-1].rstrip('"')))
 
@@ -115,6 +115,7 @@ def test_complete_run_prunes_what_has_left_the_roles(repository, roles):
     ]
     result = repository.run([{"roles": ["web", "worker"], "tasks": harmless}, {"tasks": LAST}])
     assert (result["gaps"], result["changes"]) == ([], ["remove service db"])
+    assert "change: [one] remove service db" in repository.lines
     assert roles.list_names("services") == ["web"]
     assert roles.finish()["undeclared"] == ["service web", "network back"]
 

@@ -33,7 +33,11 @@ class ActionModule(DeclaringAction):
             "gaps": list(dict.fromkeys(gaps)),
             "declared": [[one.swarm, one.kind, one.name, one.owner] for one in declarations],
         }
-        return super()._execute_module({**(module_args or self._task.args), "run": run}, **more)
+        result = super()._execute_module({**(module_args or self._task.args), "run": run}, **more)
+        topic = "would change" if self._task.check_mode else "change"
+        for change in () if self._task.no_log else result.get("changes", ()):
+            self._display.display(f"{topic}: [{more['task_vars']['inventory_hostname']}] {change}")
+        return result
 
     def _list_observed(self) -> list[str]:
         observed = completeness.read_observed(self._task._uuid)

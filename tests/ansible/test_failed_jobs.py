@@ -220,6 +220,8 @@ def test_next_play_repeats_a_job_that_a_restore_has_undone(swarm, monkeypatch):
     run(restores.operate(cluster, "backup"))
     swarm.declare("migrate:1", name="unrelated", mode="replicated-job")
     assert_next_play_completes(swarm, "service", networks=["back"])
+    predicted = swarm.run("swarm_volume_restore", name="data", replace=True, check=True)["warnings"]
+    assert [text for text in predicted if "undoes" in text] == ["data: the restore undoes migration migrate"]
     run(restores.operate(cluster, "restore"))
     (finding,) = run(restores.list_findings(cluster, "MIGRATION_UNDONE"))
     assert "migration migrate completed" in str(finding)

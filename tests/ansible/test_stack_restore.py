@@ -212,9 +212,13 @@ def test_restore_returns_to_a_time_and_waits_for_the_services(swarm, deploy, swa
     for text, error in (("2001-01-01", "no backup from before 2001-01-01T00:00:00Z"), ("noon", "not a time")):
         result = swarm.run("swarm_volume_restore", stack="shop", before=text, replace=True)
         assert (error in result["msg"], result["changed"]) == (True, False), result
-    result = swarm.run("swarm_volume_restore", stack="shop", before=before, replace=True)
+    options = {"stack": "shop", "before": before, "replace": True, "_ansible_diff": True}
+    predicted = swarm.run("swarm_volume_restore", check=True, **options)["diff"]["after"]
+    assert {name: text.split()[1] for name, text in predicted.items()} == wanted
+    result = swarm.run("swarm_volume_restore", **options)
     assert {one["volume"]: one["id"] for one in result["backups"]} == wanted
-    assert (len(site.list_running()), result["warnings"]) == (2, [])
+    assert len(site.list_running()) == 2
+    assert ["its end is not recorded" in text for text in result["warnings"]] == [True, True]
 
     for command, name in (("stack", "shop"), ("volume", FILES)):
         code, output = swarmctl("restore", "--before", before, command=command, name=name)

@@ -250,6 +250,7 @@ def _bound(place: OutsideData) -> OutsideData:
 def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
     fields = ("id", "history", "host", "shrunk_from", "fallback")
     texts = {field: claims.line(getattr(backup, field)) for field in fields}
+    backup = replace(backup, ended_at=min(max(backup.ended_at, 0), (1 << 63) - 1))
     backup = replace(backup, former_size=min(max(backup.former_size, 0), (1 << 63) - 1))
     if backup.instant is not None:
         backup = replace(backup, instant=replace(backup.instant, reason=claims.line(backup.instant.reason)))

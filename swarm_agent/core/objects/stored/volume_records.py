@@ -61,6 +61,7 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     swarm: str = ""  # the id of the swarm that made it; only in a listing
     host: str = ""  # This and the rest are only in a listing.
     lineage: str = ""  # see ``objects.backup_choice``
+    ended_at: int = 0  # 0: unknown
     order: int = 0  # sorts backups as they were made
     since: int = 0  # the ``order`` of its history's first backup; 0: its own, or unknown
     shrunk_from: str = ""  # Also in ``last_backup``, like the next. The id of the last backup of normal size.

@@ -83,6 +83,8 @@ async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanVi
         warnings=[
             *plans.list_warnings(store, names, force=command.force, is_copy=bool(command.copy)),
             *plans.list_fallbacks(found),
+            *plans.list_unknown_ends(found if command.backup_id.startswith(BEFORE) else {}),
+            *plans.list_migrations(store, found),
         ],
         backup_problem=own if isinstance(own, RestoreRemark) else None,
         split=plans.find_split(store, changed),

@@ -52,8 +52,11 @@ class UndoneMigration(NamedTuple):
 
     @property
     def advice(self) -> str:
-        deploys = self.is_dependent and STACK_LABEL in self.service.spec.labels
-        return f"{self.text}: repeat it with {self.command}{', or deploy its stack again' * deploys}"
+        if STACK_LABEL in self.service.spec.labels:
+            other = ", or deploy its stack again" * self.is_dependent
+        else:
+            other = ", or run the play that declares it" * defaults.is_job(self.service.spec)
+        return f"{self.text}: repeat it with {self.command}{other}"
 
 
 def format_time(at: int) -> str:
@@ -112,7 +115,22 @@ def list_undone(view: View, service: Service) -> list[UndoneMigration]:
     return [UndoneMigration(service, name, at, starts[name], name in dependent) for name in names]
 
 
+def _list_completed(view: View) -> list[tuple[int, Service]]:
+    """Return the migrations with their completion, in that order, in which they have to be repeated."""
+    found = ((at, service) for service in view.services.all() if (at := _find_completion(view, service)))
+    return sorted(found, key=lambda one: (one[0], one[1].spec.name or ""))
+
+
 def list_all_undone(view: View) -> Iterator[UndoneMigration]:
     if any(volume.gaps for volume in view.volumes.all()):
-        for service in sorted(view.services.all(), key=lambda one: one.spec.name or ""):
+        for _at, service in _list_completed(view):
             yield from list_undone(view, service)
+
+
+def list_later(view: View, volume: str, data_at: int) -> list[str]:
+    """Return the names of the migrations that a restore of a volume to this time would undo."""
+    return [
+        service.spec.name or ""
+        for at, service in _list_completed(view)
+        if at > data_at and volume in list_changed_volumes(view, service)
+    ]

@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.backup_credentials import build_environment, locate_repository, redact
+from swarm_agent.core.objects.spec.defaults import HOUR
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import DamagedBackup
 from swarm_agent.core.system import syscalls
@@ -97,6 +98,7 @@ class ResticSnapshot(NamedTuple):
     tags: Mapping[str, str]
     root: str = ""  # the name of its one entry
     host: str = ""
+    ended_at: int = 0  # 0: unknown
 
     @property
     def order(self) -> int:
@@ -115,6 +117,7 @@ class ResticSnapshot(NamedTuple):
             swarm=self.tags.get("swarm", ""),
             host=self.host,
             lineage=self.tags.get("lineage", ""),
+            ended_at=self.ended_at,
             order=self.order,
             since=_read_number(self.tags, "since"),
             shrunk_from=shrunk_from,
@@ -578,10 +581,18 @@ def _read_number(tags: Mapping[str, str], key: str) -> int:
 
 def _parse_snapshot(row: Mapping[str, Any]) -> ResticSnapshot:
     tags = dict(tag.partition("=")[::2] for tag in row.get("tags") or ())
-    by_node = round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000
+    by_node = _parse_time(row["time"])
     root = Path(*(row.get("paths") or ())[:1]).name
     host = "".join(filter(str.isprintable, row.get("hostname", "")))
-    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags, root, host)
+    at, ended_at = _read_number(tags, "started") or by_node, 0
+    # restic records the end from 0.17 on, by the node's clock, which may be wrong.
+    if (end := (row.get("summary") or {}).get("backup_end")) and by_node - at < 24 * HOUR:
+        ended_at = _parse_time(end) + max(at - by_node, 0)
+    return ResticSnapshot(row["id"], at, tags, root, host, ended_at)
+
+
+def _parse_time(text: str) -> int:
+    return round(datetime.fromisoformat(text).timestamp() * 1e6) * 1000
 
 
 def _unwrap(scratch: Path, target: Path) -> None:

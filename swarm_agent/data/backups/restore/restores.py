@@ -98,13 +98,13 @@ def match_backups(
 def match_before(
     name: str, at: int, listings: Mapping[str, Sequence[VolumeBackup]], owner: BackupOwner
 ) -> dict[str, str]:
-    """Like ``match_backups``, for this swarm's last backup that all volumes have made before a time."""
+    """Like ``match_backups``, for this swarm's last backup that all volumes had completed before a time."""
     line = backup_choice.list_preferred(listings[name], owner)
     for backup in reversed(line):
         found = {one: _find_partner(backup, listings[name], listings[one]) for one in listings if one != name}
         chosen = {name: backup.id, **found}
         members = [other for one in chosen for other in listings[one] if other.id == chosen[one]]
-        if all(found.values()) and all(one.at < at for one in members):
+        if all(found.values()) and all(max(one.at, one.ended_at) < at for one in members):
             _refuse_incomplete(name, members)
             return chosen
     others = ", ".join(one for one in listings if one != name)

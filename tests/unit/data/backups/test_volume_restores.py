@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
+from swarm_agent.data.backups.repository.restic import _parse_snapshot
 from swarm_agent.data.backups.restore.restores import match_backups, match_before
 
 
@@ -56,6 +57,18 @@ def test_time_selects_the_last_backup_that_all_volumes_made_before_it(data, wal,
             match_before(*arguments)
     else:
         assert match_before(*arguments) == {"data": expected[0], "wal": expected[1]}
+
+
+@pytest.mark.parametrize(
+    ("by_node", "end", "expected"),
+    [("1:02", "1:15", "a"), ("1:02", "1:09", "b"), ("0:02", "0:15", "a")],
+)
+def test_time_selects_no_backup_that_was_still_running(by_node, end, expected):
+    row = {"id": "b", "time": f"1970-01-01T00:0{by_node}Z", "tags": [f"started={60 * 10**9}"]}
+    late = _parse_snapshot({**row, "summary": {"backup_end": f"1970-01-01T00:0{end}Z"}}).describe()
+    assert match_before("data", 70 * 10**9, {"data": [*parse("a:0"), late]}, BackupOwner()) == {
+        "data": expected
+    }
 
 
 def test_time_selects_no_backup_that_has_shrunk():

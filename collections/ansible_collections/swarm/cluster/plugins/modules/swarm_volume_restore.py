@@ -27,7 +27,7 @@ attributes:
     details:
       - Opens the repository and checks that the backup exists.
   diff_mode:
-    support: none
+    support: full
   idempotent:
     support: partial
     details:
@@ -59,7 +59,7 @@ options:
     type: str
   before:
     description:
-      - Restore the last backup before this time, such as V(2027-01-04) or V(2027-01-04T15:30+01:00).
+      - Restore the last backup that ended before a time, such as V(2027-01-04) or V(2027-01-04T15:30+01:00).
       - A date means its beginning, and a time without an offset is in UTC.
     type: str
     version_added: 0.13.0
@@ -182,10 +182,11 @@ FIELDS = {
 
 
 class Request(NamedTuple):
-    """The body that starts a planned restore, and the plan's warnings."""
+    """The body that starts a planned restore, and the plan's warnings and backups, by volume."""
 
     body: _volumes.Json
     warnings: list[_volumes.Json]
+    chosen: dict[str, str]
 
 
 def select(volumes: _volumes.VolumeClient) -> list[str]:
@@ -217,7 +218,16 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
     refusal = plan["Refusal"] or (plan["BackupProblem"] if volumes.module.check_mode else None)
     if refusal is None:
         split = plan.get("Split") if params["name"] else None  # otherwise the rest of the group follows
-        return Request(body, [*plan["Warnings"], *filter(None, [split])])
+        # A real run reports the migrations that it has undone.
+        warnings = [
+            one for one in plan["Warnings"] if one["Code"] != "migration" or volumes.module.check_mode
+        ]
+        chosen = {
+            one["Name"]: f"backup {backup['ID']} of {backup['At'][:19]}Z"
+            for one in plan["Volumes"]
+            if (backup := one.get("Backup"))
+        }
+        return Request(body, [*warnings, *filter(None, [split])], chosen)
     if refusal["Code"] == "healthy":
         return None
     advice = AFTER_REFUSAL.get(refusal["Code"], "").format(
@@ -253,6 +263,8 @@ def report(volumes: _volumes.VolumeClient, restored: list[str], request: Request
     for warning in request.warnings:
         volumes.module.warn(warning["Message"] + AFTER_WARNING.get(warning["Code"], ""))
     note_migrations(volumes, restored)
+    if volumes.module._diff:
+        volumes.details.setdefault("diff", {"before": {}, "after": {}})["after"].update(request.chosen)
     volumes.details["backups"] = [
         {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
         for member, result in volumes.results.items()

@@ -101,6 +101,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     existing: str = "fail"
     keep_as: str = ""
     is_new_node: bool = False  # a restore's target has no known copy, so such a volume is unrelated
+    needs_data: bool = False  # ``clone`` refuses an empty source, which is not known to be a copy
     names: tuple[str, ...] = ()
     backup: BackupPolicy | None = None
     backup_id: str = ""

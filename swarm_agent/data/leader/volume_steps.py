@@ -168,7 +168,10 @@ def _build_step(
     if name == "image":
         step = replace(step, other_images=_list_images(store, [volume.id]))
     if name == "clone" and operation.copy is not None:
-        return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
+        copy = operation.copy
+        return replace(
+            step, snapshot=copy.snapshot, names=(copy.name,), needs_data=not (copy.snapshot or copy.at)
+        )
     if name == "check" and outside_data.is_supported(store, volume):
         step = replace(step, inspects=True, container=managed.find_container(store, volume))
     if name == "lookup":

@@ -247,6 +247,11 @@ class VolumeStorage:
             removed = pool is not None and pool.live.exists() and not await self.volumes.find(step.names[0])
             source = pool.live if pool and removed else await self.locate(step.names[0])
             await self.check_stopped(step.names[0])
+            if step.needs_data and files.is_empty(source):
+                raise VolumeError(
+                    f"volume {step.names[0]} on this node is empty, so it is no copy of the data: restore a "
+                    "backup instead, or see swarmctl doctor for the other ways"
+                )
         async with self.stage(step, empty=True) as path:
             if step.replicated and self._is_pooled(source):
                 await btrfs.delete(path)

@@ -13,6 +13,7 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeStandby,
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations import operations, steps
 from tests.lib.data_world import BACKUP, NOW, POLICY, keep, operate, repository, result
 
@@ -348,3 +349,11 @@ def test_restored_swarm_trusts_no_standby_and_repeats_lookups(world, epoch, stat
         world.record("a", "n1", {"n2": 5}, epoch=epoch, lookup=lookup, repository=known)
     )
     assert (volume.lookup.state, volume.standbys[0].epoch, volume.repository) == (state, 0, repository())
+
+
+@pytest.mark.parametrize(
+    ("fields", "needs_data"), [({}, True), ({"at": NOW}, False), ({"snapshot": 7}, False)]
+)
+def test_copy_of_unknown_age_must_have_data(world, fields, needs_data):
+    begin(world, "restore", "n2", "clone", "activate", copy=keep("n2", **fields))
+    assert [step.needs_data for step in list_steps(world.store, "n2")] == [needs_data]

@@ -440,3 +440,15 @@ def test_rename_flushes_exactly_its_two_folders(tmp_path, monkeypatch):
     (tmp_path / "old/data").mkdir(parents=True)
     asyncio.run(files.rename(tmp_path / "old/data", tmp_path / "data"))
     assert flushed == [tmp_path.stat().st_ino, (tmp_path / "old").stat().st_ino]
+
+
+def test_empty_volume_is_no_copy_unless_it_is_recorded(tmp_path, monkeypatch):
+    node, clone = Node(tmp_path, monkeypatch), replace(RESTORE, action="clone", names=("data",))
+    node.create("data")
+    with pytest.raises(VolumeError, match="volume data on this node is empty"):
+        asyncio.run(node.execute(replace(clone, needs_data=True)))
+    assert list(node.volumes) == ["data"]
+    asyncio.run(node.execute(clone))
+    (node.locate() / "rows").write_text("monday")
+    asyncio.run(node.execute(replace(clone, needs_data=True)))
+    assert node.read(STAGING_PREFIX + "data") == "monday"

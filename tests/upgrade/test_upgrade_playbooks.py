@@ -117,10 +117,11 @@ def read_objects(swarm):
 
 
 def list_versions(swarm):
-    """Of each host, the installed version and the running one."""
+    """Of each host, the installed version and the running one, without the tag of its Python."""
     pid = "$(systemctl show --property MainPID --value swarm-agent)"
     command = f"readlink /opt/swarm-agent/current; cut -d/ -f4 /proc/{pid}/cmdline"
-    return {version for number in swarm.numbers for version in swarm.hosts.ssh(number, command).split()}
+    names = (name for number in swarm.numbers for name in swarm.hosts.ssh(number, command).split())
+    return {name.partition("-cp")[0] for name in names}
 
 
 @contextlib.contextmanager

@@ -227,7 +227,8 @@ def test_next_play_repeats_a_job_that_a_restore_has_undone(swarm, monkeypatch):
     assert "migration migrate completed" in str(finding)
     with monkeypatch.context() as patch:  # as for a deployer of the job, which sees no other volume
         patch.setattr(migrations, "list_undone", lambda *_arguments: [])
-        assert play(swarm, "service", networks=["back"], check=True)["changes"] == ["Retry"]
+        result = play(swarm, "service", networks=["back"], check=True)
+        assert result["warnings"] == ["a restore has undone migration migrate, so this task repeats it"]
     for check in (True, False):
         result = play(swarm, "service", networks=["back"], check=check)
         assert (result["changed"], "so this task repeats it" in result["warnings"][0]) == (True, True)

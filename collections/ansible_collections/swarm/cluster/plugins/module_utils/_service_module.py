@@ -289,6 +289,8 @@ class ServiceModule:
         is_retried = bool(self.client.call("POST", path, query)["Recovered"])
         if undone and not is_retried:
             raise Invalid("name", f"{undone[0]}: set force_update to repeat it")
+        if is_retried and not undone and progress["Job"] and progress["State"] == "converged":
+            undone = None if progress["Stopped"] else [f"a restore has undone migration {self.name}"]
         for text in undone or ():
             self.module.warn(f"{text}, so this task repeats it")
         return is_retried

@@ -117,11 +117,11 @@ def read_objects(swarm):
 
 
 def list_versions(swarm):
-    """Of each host, the installed version and the running one, without the tag of its Python."""
+    """Of each host, the installed version and the running one, without what names its Python."""
     pid = "$(systemctl show --property MainPID --value swarm-agent)"
     command = f"readlink /opt/swarm-agent/current; cut -d/ -f4 /proc/{pid}/cmdline"
     names = (name for number in swarm.numbers for name in swarm.hosts.ssh(number, command).split())
-    return {name.partition("-cp")[0] for name in names}
+    return {re.sub(r"(\+\w+).*", r"\1", name) for name in names}
 
 
 @contextlib.contextmanager

@@ -217,8 +217,7 @@ def test_restore_returns_to_a_time_and_waits_for_the_services(swarm, deploy, swa
     assert {name: text.split()[1] for name, text in predicted.items()} == wanted
     result = swarm.run("swarm_volume_restore", **options)
     assert {one["volume"]: one["id"] for one in result["backups"]} == wanted
-    assert len(site.list_running()) == 2
-    assert ["its end is not recorded" in text for text in result["warnings"]] == [True, True]
+    assert (len(site.list_running()), result["warnings"]) == (2, [])
 
     for command, name in (("stack", "shop"), ("volume", FILES)):
         code, output = swarmctl("restore", "--before", before, command=command, name=name)

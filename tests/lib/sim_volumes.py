@@ -207,7 +207,7 @@ class SimStorage:
                 listed = replace(backup, group=step.operation_id, history=step.history, swarm=step.cluster_id)
                 earlier = [one for one, _ in backups[name]]
                 order = max([backup.at, *(one.order + 1 for one in earlier)])
-                listed = replace(listed, lineage=step.get_owner().lineage, order=order)
+                listed = replace(listed, lineage=step.get_owner().lineage, order=order, ended_at=backup.at)
                 other = backup_choice.find_other_writer(earlier, step.get_owner(), backup.at)
                 self.world.note_stored(name, backup.id)
                 self.world.host_names[backup.id] = step.host_names

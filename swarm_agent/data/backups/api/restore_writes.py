@@ -83,7 +83,6 @@ async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanVi
         warnings=[
             *plans.list_warnings(store, names, force=command.force, is_copy=bool(command.copy)),
             *plans.list_fallbacks(found),
-            *plans.list_unknown_ends(found if command.backup_id.startswith(BEFORE) else {}),
             *plans.list_migrations(store, found),
         ],
         backup_problem=own if isinstance(own, RestoreRemark) else None,
@@ -224,7 +223,8 @@ async def _choose_sources(
     listings = {one: repositories.listings[backup_of] for one, backup_of in names.items()}
     owner = backups.build_owner(store, names[name])
     if wanted.startswith(BEFORE):
-        ids = restores.match_before(name, int(wanted.removeprefix(BEFORE)), listings, owner)
+        at, timeout = int(wanted.removeprefix(BEFORE)), _complete_backup(store, command).timeout
+        ids = restores.match_before(name, at, listings, owner, timeout)
     else:
         ids = restores.match_backups(name, wanted, listings, owner)
     return {one: _Source(names[one], id_) for one, id_ in ids.items()}

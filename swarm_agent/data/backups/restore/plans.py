@@ -18,8 +18,7 @@ Any restore warns:
 8. of an anonymous cache inside a restored volume, if it is forced. Otherwise ``outside_data`` refuses it;
 9. of a backup whose usual method was impossible;
 10. that it splits a group, if available volumes stay on another node, or do not return to their kept copies;
-11. of a backup that a time has selected, if its end is unknown;
-12. of each migration that it would undo.
+11. of each migration that it would undo.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ class RestoreRemark(msgspec.Struct, frozen=True, rename="pascal"):
     """A warning or refusal. ``Advice`` has commands of swarmctl; other clients choose theirs by ``Code``.
 
     ``Code``: healthy, healthy-companion, newer-copy, anonymous-volume, no-backup, no-default, uncovered,
-    fallback, unknown-end, migration, split, excluded or read-only. ``Name``: of the volume or path.
+    fallback, migration, split, excluded or read-only. ``Name``: of the volume or path.
     """
 
     code: str
@@ -260,21 +259,10 @@ def list_fallbacks(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterat
             yield RestoreRemark("fallback", name, text, f"for others, see swarmctl volume backups {name}")
 
 
-def list_unknown_ends(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterator[RestoreRemark]:
-    """Apply rule 11."""
-    for name, backup in chosen.items():
-        if isinstance(backup, VolumeBackup) and not backup.ended_at:
-            text = (
-                f"{name}: backup {backup.id} began at {backup_choice.format_time(backup.at)}, and its end is "
-                "not recorded. If it was still running at the given time, it may contain later writes"
-            )
-            yield RestoreRemark("unknown-end", name, text, f"for others, see swarmctl volume backups {name}")
-
-
 def list_migrations(
     view: View, chosen: Mapping[str, VolumeBackup | RestoreRemark]
 ) -> Iterator[RestoreRemark]:
-    """Apply rule 12."""
+    """Apply rule 11."""
     for name, backup in chosen.items():
         for job in migrations.list_later(view, name, backup.at) if isinstance(backup, VolumeBackup) else ():
             yield RestoreRemark("migration", name, f"{name}: the restore undoes migration {job}")

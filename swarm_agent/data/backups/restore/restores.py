@@ -96,9 +96,12 @@ def match_backups(
 
 
 def match_before(
-    name: str, at: int, listings: Mapping[str, Sequence[VolumeBackup]], owner: BackupOwner
+    name: str, at: int, listings: Mapping[str, Sequence[VolumeBackup]], owner: BackupOwner, timeout: int
 ) -> dict[str, str]:
-    """Like ``match_backups``, for this swarm's last backup that all volumes had completed before a time."""
+    """Like ``match_backups``, for this swarm's last backup that all volumes had completed before a time.
+
+    ``timeout``: how long a backup may take, which is the only bound on an end that is not recorded.
+    """
     line = backup_choice.list_preferred(listings[name], owner)
     for backup in reversed(line):
         found = {one: _find_partner(backup, listings[name], listings[one]) for one in listings if one != name}
@@ -106,6 +109,7 @@ def match_before(
         members = [other for one in chosen for other in listings[one] if other.id == chosen[one]]
         if all(found.values()) and all(max(one.at, one.ended_at) < at for one in members):
             _refuse_incomplete(name, members)
+            _refuse_unknown_end(name, members[0], at - timeout)
             return chosen
     others = ", ".join(one for one in listings if one != name)
     together = f" that was made together with {others}" if others else ""
@@ -113,6 +117,16 @@ def match_before(
         f"volume {name} has no backup from before {backup_choice.format_time(at)}{together}: "
         f"see swarmctl volume backups {name}"
     )
+
+
+def _refuse_unknown_end(name: str, backup: VolumeBackup, safe_start: int) -> None:
+    """Such a backup may contain the mistake, and the one before it may lack much more than the user wants."""
+    if not backup.ended_at and backup.at > safe_start:
+        raise FailedPrecondition(
+            f"backup {backup_choice.describe(backup)} may have been running at that time, because restic "
+            "before 0.17 records no end: choose it or an earlier one by its id from "
+            f"swarmctl volume backups {name}"
+        )
 
 
 def _refuse_incomplete(name: str, chosen: Sequence[VolumeBackup]) -> None:

@@ -54,9 +54,9 @@ def test_time_selects_the_last_backup_that_all_volumes_made_before_it(data, wal,
     arguments = ("data", seconds * 10**9, {"data": parse(data), "wal": parse(wal)}, BackupOwner(swarm="own"))
     if " " in expected:
         with pytest.raises(FailedPrecondition, match=expected):
-            match_before(*arguments)
+            match_before(*arguments, 0)
     else:
-        assert match_before(*arguments) == {"data": expected[0], "wal": expected[1]}
+        assert match_before(*arguments, 0) == {"data": expected[0], "wal": expected[1]}
 
 
 @pytest.mark.parametrize(
@@ -66,12 +66,19 @@ def test_time_selects_the_last_backup_that_all_volumes_made_before_it(data, wal,
 def test_time_selects_no_backup_that_was_still_running(by_node, end, expected):
     row = {"id": "b", "time": f"1970-01-01T00:0{by_node}Z", "tags": [f"started={60 * 10**9}"]}
     late = _parse_snapshot({**row, "summary": {"backup_end": f"1970-01-01T00:0{end}Z"}}).describe()
-    assert match_before("data", 70 * 10**9, {"data": [*parse("a:0"), late]}, BackupOwner()) == {
+    assert match_before("data", 70 * 10**9, {"data": [*parse("a:0"), late]}, BackupOwner(), 0) == {
         "data": expected
     }
+
+
+def test_time_is_refused_while_a_backup_without_a_recorded_end_may_have_run():
+    listings, timeout = {"data": parse("a:0 b:60")}, 30 * 10**9
+    with pytest.raises(FailedPrecondition, match=r"backup b .* may have been running"):
+        match_before("data", 89 * 10**9, listings, BackupOwner(), timeout)
+    assert match_before("data", 90 * 10**9, listings, BackupOwner(), timeout) == {"data": "b"}
 
 
 def test_time_selects_no_backup_that_has_shrunk():
     good, small = parse("a:0 b:60")
     with pytest.raises(FailedPrecondition, match=r"backup b .* may be incomplete"):
-        match_before("data", 99 * 10**9, {"data": [good, replace(small, shrunk_from="a")]}, BackupOwner())
+        match_before("data", 99 * 10**9, {"data": [good, replace(small, shrunk_from="a")]}, BackupOwner(), 0)

@@ -416,6 +416,7 @@ def test_swarm_with_a_lease_goes_through_the_latest_release_and_is_restored():
             check_upgrade(swarm)
         check_encrypts(swarm)
         check_backup_restores(swarm)
+        swarm.hosts.ssh(2, "ufw allow 80/tcp")
         # The worker's engine has never had the uploaded image.
         options = ("--detach", "--name=web", "--publish=80:8080", "--constraint=node.role==worker")
         swarm.docker(1, "service", "create", *options, "swarm.internal/shop/web:1")

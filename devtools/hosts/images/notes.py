@@ -18,9 +18,7 @@ from devtools.hosts.shell import run
 
 _DEBIAN = "postgresql-15 postgresql-client-15 libpq5 libxml2 libicu72 tzdata"
 _PYTHON = "3.15"
-_LIBRARIES = (
-    "libdl.so.2 libgcc_s.so.1 libm.so.6 libpthread.so.0 libresolv.so.2 librt.so.1 libutil.so.1 libz.so.1"
-)
+_LIBRARIES = "libdl.so.2 libgcc_s.so.1 libm.so.6 libpthread.so.0 librt.so.1 libutil.so.1 libz.so.1"
 # Tests load and push the image many times, so it leaves out symbols and what only compilers need.
 _INSTALL_PIP_AND_SHRINK = """
 chroot . /usr/local/bin/python3 -m ensurepip --default-pip

@@ -120,7 +120,7 @@ def match_before(
 
 
 def _refuse_unknown_end(name: str, backup: VolumeBackup, safe_start: int) -> None:
-    """Such a backup may contain the mistake, and the one before it may lack much more than the user wants."""
+    """Refuse a backup that may have ended too late. The one before it may be much older than intended."""
     if not backup.ended_at and backup.at > safe_start:
         raise FailedPrecondition(
             f"backup {backup_choice.describe(backup)} may have been running at that time, because restic "

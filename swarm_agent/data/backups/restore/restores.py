@@ -109,7 +109,8 @@ def match_before(
         members = [other for one in chosen for other in listings[one] if other.id == chosen[one]]
         if all(found.values()) and all(max(one.at, one.ended_at) < at for one in members):
             _refuse_incomplete(name, members)
-            _refuse_unknown_end(name, members[0], at - timeout)
+            for member in members:
+                _refuse_unknown_end(name, member, at - timeout)
             return chosen
     others = ", ".join(one for one in listings if one != name)
     together = f" that was made together with {others}" if others else ""

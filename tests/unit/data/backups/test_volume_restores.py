@@ -78,6 +78,12 @@ def test_time_is_refused_while_a_backup_without_a_recorded_end_may_have_run():
     assert match_before("data", 90 * 10**9, listings, BackupOwner(), timeout) == {"data": "b"}
 
 
+def test_time_is_refused_if_only_a_partner_may_have_been_running():
+    listings = {"data": parse("a:0:x"), "wal": parse("c:20:x")}
+    with pytest.raises(FailedPrecondition, match=r"backup c .* may have been running"):
+        match_before("data", 40 * 10**9, listings, BackupOwner(), 30 * 10**9)
+
+
 def test_time_selects_no_backup_that_has_shrunk():
     good, small = parse("a:0 b:60")
     with pytest.raises(FailedPrecondition, match=r"backup b .* may be incomplete"):

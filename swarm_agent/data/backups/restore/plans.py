@@ -262,7 +262,7 @@ def list_fallbacks(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterat
 def list_migrations(
     view: View, chosen: Mapping[str, VolumeBackup | RestoreRemark]
 ) -> Iterator[RestoreRemark]:
-    """Apply rule 11."""
+    """Warn of each migration that completed after the chosen backup of its volume (rule 11)."""
     for name, backup in chosen.items():
         for job in migrations.list_later(view, name, backup.at) if isinstance(backup, VolumeBackup) else ():
             yield RestoreRemark("migration", name, f"{name}: the restore undoes migration {job}")

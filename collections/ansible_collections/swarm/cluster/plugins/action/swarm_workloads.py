@@ -60,7 +60,7 @@ class ActionModule(ActionBase):
             shown = result["awaited"]
 
     def _run_module(self, arguments: Json) -> Json:
-        """In check mode, add its predictions to the record of the run. They have the digests of secrets."""
+        """Run the module, and record what check mode predicts. Hide that output: it has secrets' digests."""
         with hide_raw_output(self) if self._task.check_mode else contextlib.nullcontext():
             result: Json = self._execute_module(_MODULE, arguments, task_vars=self._variables)
         for report in map(json.loads, result.pop(KEY, ())):

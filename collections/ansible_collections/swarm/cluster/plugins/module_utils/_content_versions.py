@@ -52,7 +52,7 @@ def remove_own_labels(labels: Json) -> Json:
 
 
 def add_pins(spec: Json, names: Collection[str]) -> Json:
-    """Return the spec with these version labels set to pin, as own ones, which the next task replaces."""
+    """Return the spec with these labels set to pin, and marked as ours so that the next task resets them."""
     own = {*list_own_labels(spec["Labels"])[1:], *names}
     followed = ",".join(sorted(name.removeprefix("swarm-agent.") for name in own))
     return {**spec, "Labels": {**spec["Labels"], **dict.fromkeys(names, "pin"), FOLLOWS_LABEL: followed}}

@@ -182,7 +182,7 @@ FIELDS = {
 
 
 class Request(NamedTuple):
-    """The body that starts a planned restore, and the plan's warnings and backups, by volume."""
+    """A planned restore: the request's body, the plan's warnings, and the backup chosen for each volume."""
 
     body: _volumes.Json
     warnings: list[_volumes.Json]

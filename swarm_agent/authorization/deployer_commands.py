@@ -18,7 +18,7 @@ from swarm_agent.access.policy.admission import check_ownership
 from swarm_agent.access.policy.permissions import require_permission
 from swarm_agent.access.policy.references import find_uploading_stack
 from swarm_agent.authorization.release_commands import check_release
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import commands
@@ -83,7 +83,7 @@ def _by_spec(store: Store, identity: Identity, command: Any) -> str:  # noqa: AR
 def _by_row(kind: type[Service | Network | Secret | Config], field: str) -> FindStack:
     def find_stack(store: Store, identity: Identity, command: Any) -> str:
         wanted = getattr(command, field)
-        row: Any = resolve(store, kind, wanted)
+        row: Any = resolve_as_docker(store, kind, wanted)
         if get_scoped_store(store, ReadScope.of(identity)).tables[kind].get(row.id) is None:
             raise HttpError(404, f"{kind.__name__.lower()} {wanted} not found")
         stack: str = (row.spec.labels or {}).get(STACK_LABEL, "")

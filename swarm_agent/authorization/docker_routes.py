@@ -24,7 +24,7 @@ from swarm_agent.core.api.docker import networks
 from swarm_agent.core.api.docker.info import swarm_section
 from swarm_agent.core.api.filters import parse_filters
 from swarm_agent.core.api.query import flag
-from swarm_agent.core.api.resolve import resolve, the_cluster
+from swarm_agent.core.api.resolve import resolve_as_docker, the_cluster
 from swarm_agent.core.api.routes import ROUTES
 from swarm_agent.core.api.routing import ApiRoute, RouteClass, RouteHandler, Where, route
 from swarm_agent.core.http.server import Request, Response, Streamed, json_response
@@ -111,7 +111,7 @@ async def list_networks(backend: Reader, request: Request) -> Response:
 
 async def inspect_network(backend: Reader, request: Request, wanted: str) -> Response:
     store = backend.store
-    network = resolve(store, Network, wanted)
+    network = resolve_as_docker(store, Network, wanted)
     members = views.network_members(network, store, verbose=flag(request, "verbose"))
     return json_response(views.network(network, views.carrier(store)) | members)
 

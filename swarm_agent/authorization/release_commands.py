@@ -11,7 +11,7 @@ from swarm_agent.access.identities.request_limits import check_spec
 from swarm_agent.access.policy.admission import describe_violations
 from swarm_agent.access.policy.release_rules import list_spec_violations
 from swarm_agent.access.policy.releases import describe_refusal
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.commands import AnyCommand
@@ -43,7 +43,7 @@ def check_release(store: Store, visible: Store, identity: Identity, command: Any
         return
     if not isinstance(command, _ON_A_SERVICE):
         raise AccessRefused(describe_refusal(identity))
-    service = resolve(store, Service, command.service)
+    service = resolve_as_docker(store, Service, command.service)
     if service.spec.name not in identity.services:
         raise HttpError(404, f"service {command.service} not found")
     if isinstance(command, commands.UpdateService):

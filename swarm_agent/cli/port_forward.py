@@ -27,7 +27,8 @@ from swarm_agent.cli.client import (
 )
 from swarm_agent.cli.connection_owner import can_find_owners, find_owner
 from swarm_agent.cli.forwarding import ForwardCarrier, SharedCall
-from swarm_agent.cli.tasks import CHUNK, disconnect, find_tasks, open_stream
+from swarm_agent.cli.lookup import find_tasks
+from swarm_agent.cli.tasks import CHUNK, disconnect, open_stream
 from swarm_agent.cli.terminal import print_warning
 from swarm_agent.core.http.multiplexing import PROTOCOL, SUPPORT_HEADER
 from swarm_agent.core.objects.json_types import Json

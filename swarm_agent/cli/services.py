@@ -11,6 +11,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.doctor import format_finding
 from swarm_agent.cli.input_files import read_text
+from swarm_agent.cli.lookup import fetch_object, find_tasks
 from swarm_agent.cli.progress import (
     format_log,
     left_on,
@@ -21,7 +22,6 @@ from swarm_agent.cli.progress import (
     wait_until_empty,
 )
 from swarm_agent.cli.shared_options import add_show_values
-from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.core.objects.json_types import Json
@@ -43,7 +43,7 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
             raise Failed(f"{arguments.spec} is not a ServiceSpec: it must be a JSON object")
         spec["Name"] = arguments.service
     else:
-        spec = call(path, "GET", f"/services/{quote(arguments.service, safe='')}")["Spec"]
+        spec = fetch_object(path, "service", arguments.service)["Spec"]
     _change(spec, arguments)
     answer = call(path, "POST", "/swarm-agent/plan", spec)
     if arguments.json:
@@ -260,7 +260,7 @@ def retry(path: str, arguments: argparse.Namespace) -> None:
     if count:
         print(f"retrying {count} task{'' if count == 1 else 's'} of {arguments.service}")
         return
-    is_job = "JobStatus" in call(path, "GET", f"/services/{name}")
+    is_job = "JobStatus" in fetch_object(path, "service", arguments.service)
     advice = "to run the job again: swarmctl run" if is_job else "see swarmctl why"
     print(f"no task of {arguments.service} waits for a restart; {advice} {arguments.service}")
 

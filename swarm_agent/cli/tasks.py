@@ -40,6 +40,7 @@ from swarm_agent.cli.client import (
 )
 from swarm_agent.cli.links.link import LinkError, LinkLost
 from swarm_agent.cli.links.log_cursor import LogCursor, parse_stamp
+from swarm_agent.cli.lookup import fetch_object, find_tasks
 from swarm_agent.cli.projects.log_scope import choose_scope
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.cli.watching import report_loss, wait_for_agent
@@ -67,31 +68,6 @@ _T = TypeVar("_T")
 Output = Iterator[tuple[int, bytes]]
 Batch = list[tuple[int, bytes]]  # the pieces that one read has completed
 Streams = tuple[str, socket.socket, http.client.HTTPResponse]  # a command's API path, input and output
-
-
-# --- which task ------------------------------------------------------------------------------------------------------------
-def find_tasks(path: str, wanted: str) -> list[Json]:
-    """Those that a name means, newest first. ``wanted``: "web" for all tasks of a service, "web.2" for those of a slot (for a global service, a node's id), or a task's id."""
-    service, _, slot = wanted.rpartition(".")
-    for name, only in ((wanted, ""), (service, slot)):
-        if not name:
-            continue
-        filters = json.dumps({"service": [name]})
-        try:
-            found = call(path, "GET", f"/tasks?{urlencode({'filters': filters})}")
-        except Failed as err:
-            if not err.status:
-                raise
-            continue  # no such service
-        found = [t for t in found if only in ("", str(t.get("Slot", "")), t.get("NodeID"), t["ID"])]
-        if found:
-            return sorted(found, key=lambda task: str(task["CreatedAt"]), reverse=True)
-    try:
-        return [call(path, "GET", f"/tasks/{quote(wanted, safe='')}")]
-    except Failed as err:
-        if not service and err.status == http.client.NOT_FOUND:
-            err.args = (f"service or task {wanted} not found",)
-        raise
 
 
 # --- exec ------------------------------------------------------------------------------------------------------------------
@@ -501,7 +477,7 @@ class _Origins:
     def find_subject(self, wanted: str) -> str:
         """Return the path of the service or task, and fetch the names that its log needs. Raises Failed."""
         try:
-            service = call(self._path, "GET", f"/services/{quote(wanted, safe='')}")
+            service = fetch_object(self._path, "service", wanted)
         except Failed as err:
             if not err.status:
                 raise

@@ -16,7 +16,7 @@ import tarfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 from swarm_agent.cli import one_off
 from swarm_agent.cli.client import Failed, add_command, call
@@ -24,6 +24,7 @@ from swarm_agent.cli.copying import archives, local_files, paths, scripts
 from swarm_agent.cli.copying.mounts import TaskMounts
 from swarm_agent.cli.copying.paths import STREAM, CopyPlace, CopyTarget
 from swarm_agent.cli.copying.shell import CopyTask, run_script
+from swarm_agent.cli.lookup import fetch_object
 from swarm_agent.cli.progress import progress
 from swarm_agent.cli.projects.short_names import complete_services
 from swarm_agent.cli.terminal import escape_controls
@@ -62,7 +63,7 @@ def copy(path: str, arguments: argparse.Namespace) -> None:
 
 def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
     name, slot = one_off.split_slot(path, wanted)
-    service = call(path, "GET", f"/services/{quote(name, safe='')}")
+    service = fetch_object(path, "service", name)
     name, mounts = service["Spec"]["Name"], service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts")
     volumes = tuple(one["Target"] for one in mounts or () if _is_lasting(one))
     query = urlencode({"filters": json.dumps({"service": [service["ID"]], "desired-state": ["running"]})})

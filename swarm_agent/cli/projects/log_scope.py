@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 from typing import NamedTuple
-from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.lookup import fetch_object
 from swarm_agent.cli.projects.short_names import find_stack
 
 _STACK_LABEL = "com.docker.stack.namespace"  # the module of the specs is slow to import
@@ -32,7 +32,7 @@ def choose_scope(path: str, arguments: argparse.Namespace) -> LogScope:
         if stack := find_stack():
             return LogScope(stack)
         raise Failed("there is no project here: name a service, or run swarmctl stack logs STACK")
-    services = [call(path, "GET", f"/services/{quote(name, safe='')}") for name in arguments.task]
+    services = [fetch_object(path, "service", name) for name in arguments.task]
     stack, *others = {(one["Spec"].get("Labels") or {}).get(_STACK_LABEL, "") for one in services}
     if others or not stack:
         raise Failed("several services must belong to one stack: run swarmctl logs for each of them")

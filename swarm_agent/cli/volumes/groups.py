@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 import sys
 from typing import NamedTuple
-from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.lookup import fetch_object
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.core.objects.json_types import Json
 
@@ -70,7 +70,7 @@ def _list_keepers(volume: Json, *, force: bool) -> set[str]:
 
 
 def _resolve_node(path: str, node: str) -> str:
-    return str(call(path, "GET", f"/nodes/{quote(node, safe='')}")["ID"])
+    return str(fetch_object(path, "node", node)["ID"])
 
 
 def _warn(message: str, remedy: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from swarm_agent.core.api import versions, views
 from swarm_agent.core.api.docker import networks, nodes, services, tasks
 from swarm_agent.core.api.filters import RowFilter, keep, parse_filters
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.api.task_view import render_task
 from swarm_agent.core.discovery.snapshot import DiscoveryView
 from swarm_agent.core.http.server import HttpError, Request, Response, json_list, json_response
@@ -80,7 +80,7 @@ async def handle(get_view: Callable[[], Awaitable[DiscoveryView]], request: Requ
         )
     kind, view = _KINDS[match["kind"]], await get_view()
     if match["id"]:
-        return json_response(kind.render(resolve(view.store, kind.record, match["id"]), view, {}))
+        return json_response(kind.render(resolve_as_docker(view.store, kind.record, match["id"]), view, {}))
     cache: Json = {}
     return await json_list(await _select(kind, view, request), lambda row: kind.render(row, view, cache))
 

@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects.base import Record
+from swarm_agent.core.objects.ids import MIN_PREFIX
 from swarm_agent.core.objects.stored.records import Cluster, Config, Network, Node, Secret, Service, Task
 from swarm_agent.core.store import View
 
@@ -14,7 +15,19 @@ _NAME_INDEX = {Node: "hostname", Service: "name", Network: "name", Secret: "name
 
 
 def resolve(view: View, kind: type[R], wanted: str) -> R:
-    """The object. Raises HttpError with Docker's texts: 404 if there is none, 400 if ``wanted`` is ambiguous."""
+    """Return the object, where a prefix has to be so long that it cannot be a mistaken name.
+
+    Raises HttpError with Docker's texts: 404 if there is none, 400 if ``wanted`` is ambiguous.
+    """
+    return _find(view, kind, wanted, MIN_PREFIX)
+
+
+def resolve_as_docker(view: View, kind: type[R], wanted: str) -> R:
+    """Like ``resolve``, but accept any prefix. For Docker's routes, and for checks that precede them."""
+    return _find(view, kind, wanted, 1)
+
+
+def _find(view: View, kind: type[R], wanted: str, min_prefix: int) -> R:
     table = view.tables[kind]
     word = kind.__name__.lower()
     exact: R | None = table.get(wanted)
@@ -26,7 +39,7 @@ def resolve(view: View, kind: type[R], wanted: str) -> R:
         found = [row for row in table.by(index, wanted.lower()) if _name(row) == wanted]
     elif kind is Task:
         found = [t for t in view.tasks.all() if t.name == wanted]
-    if not found and wanted:
+    if not found and len(wanted) >= min_prefix:
         found = [row for row in table.all() if row.id.startswith(wanted)]
     if not found:
         raise HttpError(404, f"{word} {wanted} not found")

@@ -8,6 +8,7 @@ from typing import Protocol
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _PAIRS = tuple(a + b for a in _DIGITS for b in _DIGITS)
 _ID = re.compile(r"[0-9a-z]{25}")
+MIN_PREFIX = 8  # of an id; a shorter word, such as "db", may begin one by chance
 
 
 class RandomBits(Protocol):

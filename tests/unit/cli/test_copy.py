@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli import one_off, tasks
+from swarm_agent.cli import lookup, one_off, tasks
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.copying import archives, command
 from swarm_agent.cli.copying.mounts import TaskMounts
@@ -81,7 +81,7 @@ def web(tmp_path, monkeypatch, capsysbinary):
         (service.folder / name).symlink_to(shutil.which(name))
     monkeypatch.setattr(command, "progress", lambda *_: [{"Status": service.status}])
     monkeypatch.setattr(tasks, "read_pieces", lambda output, **_: output)
-    for module in (command, one_off):
+    for module in (command, lookup, one_off):
         monkeypatch.setattr(module, "call", service.call)
     monkeypatch.setattr(tasks, "create_exec", lambda _, *request: request)
     monkeypatch.setattr(tasks, "open_exec", lambda path, request: service.open(path, *request))

@@ -16,7 +16,7 @@ from unittest import mock
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli import client, tasks
+from swarm_agent.cli import client, lookup, tasks
 from swarm_agent.cli.client import Failed
 from swarm_agent.core.http.server import error_response
 from swarm_agent.core.objects.errors import NoLeader
@@ -187,7 +187,10 @@ def test_lines_of_an_ended_task_differ_from_those_of_a_running_one(monkeypatch, 
         "/tasks": [{"ID": one, "ServiceID": "s", "Slot": 1, "Status": {"State": one}} for one in states],
         "/nodes": [{"ID": "n", "Description": {"Hostname": "host"}}],
     }
-    monkeypatch.setattr(tasks, "call", lambda path, method, target: responses.pop(target.partition("?")[0]))
+    for module in (lookup, tasks):
+        monkeypatch.setattr(
+            module, "call", lambda path, method, target: responses.pop(target.partition("?")[0])
+        )
     origins = tasks._Origins("")
     origins.find_subject("web")
     details = "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id="

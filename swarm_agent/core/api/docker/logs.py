@@ -12,7 +12,7 @@ from swarm_agent.core.api import versions
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.docker.events import parse_time
 from swarm_agent.core.api.query import flag
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control.orchestrator.first_failure import find_first_failure
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import group_by_slot
@@ -34,14 +34,14 @@ _FLAGS = ("stdout", "stderr", "follow", "timestamps", "details")
 
 async def of_service(backend: Reader, request: Request, wanted: str) -> Streamed:
     options = _options(request)
-    service = resolve(backend.store, Service, wanted)
+    service = resolve_as_docker(backend.store, Service, wanted)
     terminal = bool(defaults.container(service.spec.task_template).tty)
     return await _stream(backend, request, options, LogQuery(service.id), terminal=terminal)
 
 
 async def of_task(backend: Reader, request: Request, wanted: str) -> Streamed:
     options = _options(request)
-    task = resolve(backend.store, Task, wanted)
+    task = resolve_as_docker(backend.store, Task, wanted)
     query = LogQuery(task.service_id, task.id)
     return await _stream(backend, request, options, query, terminal=is_terminal(backend.store, task))
 

@@ -28,7 +28,7 @@ from swarm_agent.core.api.filters import (
 from swarm_agent.core.api.name_patterns import find_matching
 from swarm_agent.core.api.query import flag, given_id
 from swarm_agent.core.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response, json_response
 from swarm_agent.core.network.host.engine_networks import DRIVER, name_of
@@ -293,7 +293,7 @@ async def _of_the_swarm(backend: Backend, request: Request, wanted: str) -> Netw
     Docker, local networks take precedence."""
     scope = request.query.get("scope", "")
     try:
-        found = resolve(backend.store, Network, wanted)
+        found = resolve_as_docker(backend.store, Network, wanted)
     except HttpError:
         return None
     if scope == "swarm" or wanted == found.id:

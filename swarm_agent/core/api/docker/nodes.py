@@ -14,7 +14,7 @@ from swarm_agent.core.api.filters import (
     parse_filters,
 )
 from swarm_agent.core.api.query import flag, version_of
-from swarm_agent.core.api.resolve import resolve, the_cluster
+from swarm_agent.core.api.resolve import resolve_as_docker, the_cluster
 from swarm_agent.core.http.server import HttpError, Request, Response, json_list, json_response
 from swarm_agent.core.objects.commands import RemoveNode, UpdateNode
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
@@ -44,7 +44,7 @@ async def list_(backend: Reader, request: Request) -> Response:
 
 
 async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
-    node = resolve(backend.store, Node, wanted)
+    node = resolve_as_docker(backend.store, Node, wanted)
     roots = views.roots(the_cluster(backend.store))
     health = await backend.manager_health()
     return json_response(views.node(node, roots, health.get(node.id)))

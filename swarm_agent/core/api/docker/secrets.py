@@ -8,7 +8,7 @@ from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.filters import RowFilter, by_labels, by_prefix, by_value, keep, parse_filters
 from swarm_agent.core.api.query import given_id, version_of
-from swarm_agent.core.api.resolve import content_of, resolve
+from swarm_agent.core.api.resolve import content_of, resolve_as_docker
 from swarm_agent.core.api.versions import TEMPLATES, must_have
 from swarm_agent.core.http.server import Request, Response, json_response
 from swarm_agent.core.objects import commands
@@ -46,7 +46,7 @@ class SecretHandlers:
         return json_response([self._shown(row, backend.store) for row in rows])
 
     async def inspect(self, backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG002
-        return json_response(self._shown(resolve(backend.store, self._kind, wanted), backend.store))
+        return json_response(self._shown(resolve_as_docker(backend.store, self._kind, wanted), backend.store))
 
     async def parse_create(self, backend: Reader, request: Request) -> AnyCommand:  # noqa: ARG002
         spec = normalise(parse_json(await request.body()), self._spec)

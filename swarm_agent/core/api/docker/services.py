@@ -10,7 +10,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.docker.other_swarm import engine_network
 from swarm_agent.core.api.filters import RowFilter, by_labels, by_prefix, by_value, keep, parse_filters
 from swarm_agent.core.api.query import flag, given_id, list_replaced, version_of
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.api.service_json import ServiceEncoder
 from swarm_agent.core.control.admission import held_everywhere
 from swarm_agent.core.control.start_checks import describe_obstacle
@@ -42,7 +42,7 @@ async def list_(backend: Reader, request: Request) -> Response:
 
 
 async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
-    service = resolve(backend.store, Service, wanted)
+    service = resolve_as_docker(backend.store, Service, wanted)
     insert = flag(request, "insertDefaults")
     nowhere = held_everywhere(backend.store, service)
     return json_response(views.service(service, nowhere=nowhere, insert_defaults=insert))
@@ -138,7 +138,7 @@ async def _shared_name(backend: Reader, target: str) -> str:
 
 def _is_known(backend: Reader, target: str) -> bool:
     try:
-        resolve(backend.store, Network, target)
+        resolve_as_docker(backend.store, Network, target)
     except HttpError as err:
         return err.http_status != 404  # the leader refuses ambiguous names
     return True

@@ -15,7 +15,7 @@ from swarm_agent.core.api.filters import (
     one_of,
     parse_filters,
 )
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.api.task_view import name_desired_state, render_task
 from swarm_agent.core.control.admission import held_ingress
 from swarm_agent.core.control.revisions import up_to_date
@@ -57,7 +57,7 @@ def select(view: View, filters: Filters) -> list[Task]:
 
 
 async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
-    task = resolve(backend.store, Task, wanted)
+    task = resolve_as_docker(backend.store, Task, wanted)
     return json_response(_view(backend, [task])(task))
 
 
@@ -85,9 +85,11 @@ def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], Json]:
 
 def _resolve_references(view: View, filters: Filters) -> None:
     if "service" in filters:
-        filters["service"] = [resolve(view, Service, v).id for v in dict.fromkeys(filters["service"])]
+        filters["service"] = [
+            resolve_as_docker(view, Service, v).id for v in dict.fromkeys(filters["service"])
+        ]
     if "node" in filters:
-        filters["node"] = [resolve(view, Node, v).id for v in dict.fromkeys(filters["node"])]
+        filters["node"] = [resolve_as_docker(view, Node, v).id for v in dict.fromkeys(filters["node"])]
 
 
 def _candidates(view: View, filters: Filters) -> list[Task]:

@@ -12,7 +12,7 @@ import msgspec
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.writes import must_be_free, write_until
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control.scheduler.usage import bare
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.network.model.plan import is_ipv4
@@ -109,7 +109,7 @@ def _reclaim(view: View, new: Attachment, *, exhausted: bool) -> list[Put | Dele
         if part.requested:
             chosen = [holders[part.requested]] if part.requested in holders else []
         else:
-            subnets = resolve(view, Network, part.network_id).subnets
+            subnets = resolve_as_docker(view, Network, part.network_id).subnets
             size = sum(ipaddress.ip_network(one.subnet).num_addresses for one in subnets)
             keep = 0 if exhausted else int(size * STOPPED_SHARE)
             chosen = list(holders.values())[: max(len(holders) - keep, 0)]
@@ -159,7 +159,7 @@ async def detach(backend: Leader, command: DetachContainer) -> Response:
 
 
 def _attachable(backend: Leader, wanted: WantedNetwork) -> AttachedNetwork:
-    network = resolve(backend.store, Network, wanted.network)
+    network = resolve_as_docker(backend.store, Network, wanted.network)
     if not network.spec.attachable:
         raise PermissionDenied(f"network {network.spec.name} not manually attachable")
     if wanted.address and not is_ipv4(wanted.address):

@@ -11,7 +11,7 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.docker.prune_filters import is_meant
 from swarm_agent.core.api.leader.attachment_writes import release_networks
 from swarm_agent.core.api.leader.writes import must_be_free, write_until
-from swarm_agent.core.api.resolve import resolve, the_cluster
+from swarm_agent.core.api.resolve import resolve_as_docker, the_cluster
 from swarm_agent.core.control import subnets
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
@@ -90,14 +90,14 @@ def _no_host_uses(view: View, wanted: subnets.IPNetwork, where: str) -> None:
 
 
 async def remove(backend: Leader, command: RemoveNetwork) -> Response:
-    id_ = resolve(backend.store, Network, command.network).id
+    id_ = resolve_as_docker(backend.store, Network, command.network).id
     await write_until(backend, f"network/{id_}", lambda: _remove_and_release(backend.store, id_))
     return Response(204)
 
 
 def removal(view: View, id_: str) -> list[Put | Delete]:
     """The writes that remove a network. Raises FailedPrecondition if it is in use."""
-    network = resolve(view, Network, id_)
+    network = resolve_as_docker(view, Network, id_)
     if network.spec.ingress:
         for service in view.services.all():
             if defaults.publishes_on_ingress(service.spec.endpoint_spec):

@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.writes import write_spec, write_until
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.node_removal import list_removal
 from swarm_agent.core.control.tasks import runs_under_lease
@@ -24,7 +24,7 @@ DEMOTION_S = 10.0
 
 async def update(backend: Leader, command: UpdateNode) -> Response:
     spec = command.spec
-    node = resolve(backend.store, Node, command.node)
+    node = resolve_as_docker(backend.store, Node, command.node)
     validate.node(spec)
     with backend.admission.check_around(backend.store, msgspec.structs.replace(node, spec=spec)):
         if node.spec.role == "manager" and spec.role == "worker":
@@ -58,11 +58,11 @@ def _may_demote(backend: Leader, node: Node) -> None:
 
 
 async def remove(backend: Leader, command: RemoveNode) -> Response:
-    id_ = resolve(backend.store, Node, command.node).id
+    id_ = resolve_as_docker(backend.store, Node, command.node).id
     await _wait_for_demotion(backend, id_)
 
     def decide() -> list[Put | Delete]:
-        node = resolve(backend.store, Node, id_)
+        node = resolve_as_docker(backend.store, Node, id_)
         _may_remove(backend, node, force=command.force)
         _may_be_forgotten(backend, node)
         if not command.force:

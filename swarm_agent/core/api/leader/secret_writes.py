@@ -8,7 +8,7 @@ import msgspec
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
-from swarm_agent.core.api.resolve import content_of, resolve
+from swarm_agent.core.api.resolve import content_of, resolve, resolve_as_docker
 from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.references import references, versions
 from swarm_agent.core.http.server import Response, json_response
@@ -50,7 +50,7 @@ class SecretWrites:
 
     async def update(self, backend: Leader, command: Update) -> Response:
         """Change the labels; nothing else can be changed."""
-        owner: Any = resolve(backend.store, self._kind, command.owner)
+        owner: Any = resolve_as_docker(backend.store, self._kind, command.owner)
         spec, version = command.spec, command.version
         same = msgspec.structs.replace(spec, data=None, labels=owner.spec.labels) == owner.spec
         if not same or (spec.data and contents.decoded(spec.data) != content_of(backend.store, owner)):
@@ -69,12 +69,12 @@ class SecretWrites:
 
     async def remove(self, backend: Leader, command: Remove) -> Response:
         """Remove it with all versions of its content."""
-        id_ = resolve(backend.store, self._kind, command.owner).id
+        id_ = resolve_as_docker(backend.store, self._kind, command.owner).id
 
         await write_until(
             backend,
             f"{self._word}/{id_}",
-            lambda: removal(backend, backend.store, resolve(backend.store, self._kind, id_)),
+            lambda: removal(backend, backend.store, resolve_as_docker(backend.store, self._kind, id_)),
         )
         return Response(204)
 

@@ -9,7 +9,7 @@ import msgspec
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.extensions import Admission
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve, resolve_as_docker
 from swarm_agent.core.control import filled_values, kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
@@ -297,10 +297,11 @@ def with_known_digest(spec: ServiceSpec, before: ServiceSpec) -> tuple[ServiceSp
     return msgspec.structs.replace(spec, task_template=template), [warning]
 
 
-def resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
+def resolved(view: View, spec: ServiceSpec, *, as_docker: bool = False) -> ServiceSpec:
     """The spec with ids for its networks. Docker's old field for networks was read when the request was parsed."""
     networks = tuple(
-        msgspec.structs.replace(n, target=_network_id(view, n)) for n in spec.task_template.networks or ()
+        msgspec.structs.replace(n, target=_network_id(view, n, as_docker=as_docker))
+        for n in spec.task_template.networks or ()
     )
     if not networks:
         return spec
@@ -309,12 +310,12 @@ def resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-def _network_id(view: View, attachment: NetworkAttachmentConfig) -> str:
+def _network_id(view: View, attachment: NetworkAttachmentConfig, *, as_docker: bool) -> str:
     target = attachment.target or ""
     if target in PREDEFINED_NETWORKS:
         return target
     try:
-        found = resolve(view, Network, target)
+        found = (resolve_as_docker if as_docker else resolve)(view, Network, target)
     except HttpError as err:
         if err.http_status != 404:
             raise

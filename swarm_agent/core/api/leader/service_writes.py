@@ -15,7 +15,7 @@ from swarm_agent.core.api.leader.service_rows import (
     with_known_digest,
 )
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
-from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control import filled_values, private_ports, removed_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
@@ -36,7 +36,7 @@ from swarm_agent.core.store.uniqueness import name_is_taken
 async def create(backend: Leader, command: CreateService) -> Response:
     """Validate the spec, and store the service with its first revision. The orchestrator adds the tasks."""
     usage = backend.controllers.usage  # not later: whoever leads no more has to say so before the write
-    spec = resolved(backend.store, _named(backend, command.spec))
+    spec = resolved(backend.store, _named(backend, command.spec), as_docker=True)
     acceptable(backend, backend.store, spec)
     id_ = command.id or backend.new_id()
 
@@ -60,10 +60,10 @@ async def create(backend: Leader, command: CreateService) -> Response:
 
 async def update(backend: Leader, command: UpdateService) -> Response:
     usage = backend.controllers.usage
-    service = resolve(backend.store, Service, command.service)
+    service = resolve_as_docker(backend.store, Service, command.service)
     if service.id in command.replaces:
         raise InvalidSpec(f"an update of service {service.spec.name} cannot replace that service")
-    spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
+    spec, notices = with_known_digest(resolved(backend.store, command.spec, as_docker=True), service.spec)
     requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     spec = filled_values.prepare_write(requested, service.spec)
     notices += filled_values.list_warnings(requested, spec)
@@ -150,7 +150,7 @@ async def roll_back(backend: Leader, command: RollBackService) -> Response:
         return back_to(backend, backend.store, now, spec, before, "manually requested rollback")
 
     usage = backend.controllers.usage
-    id_ = resolve(backend.store, Service, command.service).id
+    id_ = resolve_as_docker(backend.store, Service, command.service).id
     await write_spec(backend, Service, id_, command.version, id_, change)
     if (service := backend.store.services.get(id_)) is not None:
         notices += list_rollback_warnings(service)
@@ -172,10 +172,10 @@ def list_rollback_warnings(service: Service) -> list[str]:
 
 
 async def remove(backend: Leader, command: RemoveService) -> Response:
-    id_ = resolve(backend.store, Service, command.service).id
+    id_ = resolve_as_docker(backend.store, Service, command.service).id
 
     def decide() -> list[Put | Delete]:
-        service = resolve(backend.store, Service, id_)
+        service = resolve_as_docker(backend.store, Service, id_)
         volumes = () if command.keeps_volumes else removed_volumes.list_writes(backend.store, service)
         return [Delete("service", service.id, service.version), *volumes]
 

@@ -38,6 +38,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
+_MIN_ID_PREFIX = 8  # as in the daemon: a shorter name may begin an id by chance
 STATES = ["present", "absent", "rolled_back", "started", "stopped", "restarted"]
 
 
@@ -571,14 +572,16 @@ class ServiceModule:
         except ApiError as error:
             if error.status != 404:
                 raise
-            if not self.module.check_mode:
-                raise Invalid(
-                    option,
-                    f"the swarm has no {option[:-1]} {name}; create it first (swarm_{option[:-1]})",
-                ) from error
-            self.missing.append(f"{option[:-1]} {name}")
-            return name
-        return str(found.get("ID") or found["Id"])
+        else:
+            id_ = str(found.get("ID") or found["Id"])
+            if len(name) >= _MIN_ID_PREFIX or name in (id_, found.get("Spec", found)["Name"]):
+                return id_
+        if not self.module.check_mode:
+            raise Invalid(
+                option, f"the swarm has no {option[:-1]} {name}; create it first (swarm_{option[:-1]})"
+            )
+        self.missing.append(f"{option[:-1]} {name}")
+        return name
 
     @functools.cached_property
     def login(self) -> Json | None:

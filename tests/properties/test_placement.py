@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 import msgspec
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -374,14 +375,12 @@ class Plain:
             p.spread.spread_descriptor or "" for p in (placement and placement.preferences) or () if p.spread
         )
         nodes = [n for n in self.nodes.values() if self.fits(task, n, avoid)]
-        for depth in range(1, len(over) + 1):
-            if not nodes:
-                return ""
+        for depth in range(len(over), 0, -1):  # each branch sends one node to the level above
             sums: Counter[Any] = Counter()
             for node in self.nodes.values():
                 sums[path_of(node, over)[:depth]] += self.runs(task.service_id, node.id)
-            fewest = min((sums[path_of(n, over)[:depth]], path_of(n, over)[:depth]) for n in nodes)[1]
-            nodes = [n for n in nodes if path_of(n, over)[:depth] == fewest]
+            nodes.sort(key=lambda n: (sums[path_of(n, over)[:depth]], self.rank(task, n)), reverse=True)
+            nodes = list({path_of(n, over)[: depth - 1]: n for n in nodes}.values())
         return min((self.rank(task, n) for n in nodes), default=("",))[-1]
 
 
@@ -479,3 +478,17 @@ def test_zones_and_nodes_are_filled_evenly(zones: list[str], batches: list[int])
         zoned = Counter(zones[int(t.node_id[1:])] for t in desk.store.tasks.by("service", "zoned"))
         filled = [zoned[z] for z in set(zones)]
         assert max(filled) - min(filled) <= 1
+
+
+@pytest.mark.parametrize("replicas", [1, 2, 4])
+@pytest.mark.parametrize("levels", [("zone",), ("zone", "rack")])
+def test_small_services_with_a_preference_fill_all_nodes_evenly(levels, replicas) -> None:
+    desk = SchedulerFixture()
+    for number in range(6):
+        desk.node(f"n{number}", labels={"zone": "abc"[number // 2], "rack": str(number % 2)})
+    placement = Placement(preferences=_spread(*(f"node.labels.{level}" for level in levels)))
+    for number in range(12):
+        desk.service(f"s{number}", placement=placement)
+        desk.place(f"s{number}", replicas)
+    nodes = Counter(task.node_id for task in desk.store.tasks.all())
+    assert nodes == {f"n{number}": 2 * replicas for number in range(6)}

@@ -3,7 +3,7 @@
 1. Filter: drop the nodes that cannot run the task (``filter_node``).
 2. Rank: order the others, best first (``rank_node``).
 3. Pick: take the best node (``NodePicker``). With spread preferences, first descend into the branch with the
-   fewest tasks of the service, at each level.
+   fewest tasks of the service, at each level. Of equal branches, the one whose pick has the best rank wins.
 
 A placement changes only the chosen node, so only that node is filtered and ranked again for the next task.
 """
@@ -89,12 +89,36 @@ class _Branch:
         self.service_tasks = 0  # on all its nodes, feasible or not
         self.children: defaultdict[str, _Branch] = defaultdict(_Branch)  # by the next preference's value
         self.ranks: list[NodeRank] = []  # a heap of the feasible nodes; only a leaf has any
+        self._offers: list[tuple[int, NodeRank]] = []  # a heap: each child's tasks and pick, if it has one
 
-    def pick(self) -> str:
-        for _, child in sorted(self.children.items(), key=lambda item: (item[1].service_tasks, item[0])):
-            if node_id := child.pick():
-                return node_id
-        return self.ranks[0].node_id if self.ranks else ""
+    def pick(self) -> NodeRank | None:
+        if self._offers:
+            return self._offers[0][1]
+        return self.ranks[0] if self.ranks else None
+
+    def sort(self) -> None:
+        """Order the nodes and the branches at all levels. Call it once, before the first pick."""
+        self.ranks.sort()
+        for child in self.children.values():
+            child.sort()
+            self._offer(child)
+
+    def replace_pick(self, path: Path, rank: NodeRank | None) -> None:
+        """Count a task on the picked node, and give it its new rank, or drop it if it has none."""
+        self.service_tasks += 1
+        if path:
+            child = self.children[path[0]]
+            child.replace_pick(path[1:], rank)
+            heapq.heappop(self._offers)
+            self._offer(child)
+        elif rank is None:
+            heapq.heappop(self.ranks)
+        else:
+            heapq.heapreplace(self.ranks, rank)
+
+    def _offer(self, child: _Branch) -> None:
+        if (rank := child.pick()) is not None:
+            heapq.heappush(self._offers, (child.service_tasks, rank))
 
     def descend(self, path: Path, added_tasks: int = 0) -> _Branch:
         """Return the leaf at the end of a path, and count further tasks in each branch on the way."""
@@ -126,19 +150,19 @@ class NodePicker:
             self._root.ranks = sorted(ranks)
             return
         for rank in ranks:
-            path = path_of(usage.rows[rank.node_id], preferences.spread)
-            heapq.heappush(self._root.descend(path).ranks, rank)
+            self._root.descend(path_of(usage.rows[rank.node_id], preferences.spread)).ranks.append(rank)
         for node in filter(None, map(usage.rows.get, usage.hosting.get(preferences.service_id, ()))):
             tasks = usage.nodes[node.id].by_service[preferences.service_id]
             self._root.descend(path_of(node, preferences.spread), tasks)
+        self._root.sort()
 
     def pick(self) -> Node | None:
         """Return the best node for the next task, or None if no node is feasible."""
-        return self._usage.rows.get(self._root.pick())
+        rank = self._root.pick()
+        return None if rank is None else self._usage.rows[rank.node_id]
 
     def record_placement(self, node: Node) -> None:
         """Filter and rank the picked node again, after it got a task."""
-        leaf = self._root.descend(path_of(node, self._preferences.spread), added_tasks=1)
-        heapq.heappop(leaf.ranks)
-        if not filter_node(self._usage, self._requirements, self._preferences, node):
-            heapq.heappush(leaf.ranks, rank_node(self._usage, self._preferences, node, self._now))
+        is_rejected = filter_node(self._usage, self._requirements, self._preferences, node)
+        rank = None if is_rejected else rank_node(self._usage, self._preferences, node, self._now)
+        self._root.replace_pick(path_of(node, self._preferences.spread), rank)

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
-import uvloop
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.config import (
@@ -46,6 +45,7 @@ from swarm_agent.core.objects.errors import (
 from swarm_agent.core.rpc.poller import start_poller
 from swarm_agent.core.store import CannotApply
 from swarm_agent.core.system import heap, service_manager, slowness, ticks
+from swarm_agent.core.system.event_loops import create_event_loop
 from swarm_agent.core.system.log_format import set_up_logging
 from swarm_agent.core.system.service_manager import extend_timeout, is_host_stopping, notify
 from swarm_agent.core.system.threads import TolerantThreadPool
@@ -220,7 +220,8 @@ def main() -> None:
     heap.share_between_threads()
     sys.setswitchinterval(0.0005)
     try:
-        uvloop.run(run(config, make_host_network))
+        with asyncio.Runner(loop_factory=create_event_loop) as runner:
+            runner.run(run(config, make_host_network))
     except (SwarmError, OSError, ValueError) as err:
         sys.exit(f"swarm-agent: {err}")
 

@@ -94,8 +94,15 @@ class SwarmHost(Host):
 
     def get(self, path: str) -> Any:
         status, answer = self.call_api("GET", path)
-        assert status == 200, f"GET {path} on host {self.number}: {status} {answer}"
+        assert status == 200, f"GET {path} on host {self.number}: {status} {answer}{self.describe_exit()}"
         return answer
+
+    def describe_exit(self) -> str:
+        """Return the exit code and the log's end of an agent that has ended by itself, or ""."""
+        if self.agent is None or (code := self.agent.poll()) is None:
+            return ""
+        log = (self.folder / "agent.log").read_text(errors="replace")
+        return f"\nthe agent of host {self.number} exited with {code}:\n{log[-9000:]}"
 
     def swarm(self, *arguments: str, check: bool = True, **more: Any) -> str:
         """The docker CLI against our socket."""

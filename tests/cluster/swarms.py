@@ -30,7 +30,11 @@ def wait_until_ready(lab):
             for node in nodes
         )
 
-    until(is_ready, "all nodes to be ready", 60)
+    try:
+        until(is_ready, "all nodes to be ready", 60)
+    except AssertionError as error:
+        error.add_note("".join(host.describe_exit() for host in lab.hosts.values()))
+        raise
 
 
 @contextlib.contextmanager

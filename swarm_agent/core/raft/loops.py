@@ -16,9 +16,8 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
-import uvloop
-
 from swarm_agent.core.raft.errors import Stopped
+from swarm_agent.core.system.event_loops import create_event_loop
 
 T = TypeVar("T")
 
@@ -104,7 +103,7 @@ class OwnThread:
         self._thread: threading.Thread | None = None
 
     def enter(self) -> None:
-        self._loop = uvloop.new_event_loop()
+        self._loop = create_event_loop()
         self._thread = threading.Thread(target=self._run, args=(self._loop,), name="raft", daemon=True)
         self.raft = Mailbox(self._loop, threads=True)
         self.owner = Mailbox(asyncio.get_running_loop(), threads=True)

@@ -35,7 +35,6 @@ from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history, results
 from swarm_agent.stacks.deployments.failed_releases import read_sentences
-from swarm_agent.stacks.deployments.restoration import list_awaited
 from swarm_agent.stacks.deployments.results import Results
 from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import format_failure, list_changed
@@ -98,13 +97,12 @@ def _list_inherited(
 
 def _judge_latest(view: View, stack: Stack, present: dict[str, Service], now: int) -> Results:
     last = stack.deployments[-1]
-    awaited = list_awaited(stack.id, (service.spec for service in present.values()))
     names = (name for name in list_changed(last) if name in present and name in last.services)
-    judged = {name: _judge(view, stack, present[name], awaited, now) for name in names}
+    judged = {name: _judge(view, stack, present[name], now) for name in names}
     return {name: result for name, result in judged.items() if result is not None}
 
 
-def _judge(view: View, stack: Stack, service: Service, awaited: set[str], now: int) -> ServiceResult | None:
+def _judge(view: View, stack: Stack, service: Service, now: int) -> ServiceResult | None:
     """Apply the rules above."""
     last, name = stack.deployments[-1], service.spec.name or ""
     deployed = last.services[name]
@@ -129,7 +127,7 @@ def _judge(view: View, stack: Stack, service: Service, awaited: set[str], now: i
     ):
         worked = replace(pending, state=SUCCEEDED, judged_at=last.at, has_run_steadily=True)
         return results.note_route(worked, service)
-    verdict = judge_services(view, [service], awaited, last.at, now, now + 1)
+    verdict = judge_services(view, [service], last.at, now, now + 1)
     return results.record_failure(pending, verdict, now) if verdict.failure else pending
 
 

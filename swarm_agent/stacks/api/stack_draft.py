@@ -22,7 +22,7 @@ from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.errors import (
     AlreadyExists,
@@ -71,9 +71,8 @@ from swarm_agent.data.operations.stack_data import describe_data
 from swarm_agent.data.placement import update_volumes
 from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.stacks.api import recovery_writes
-from swarm_agent.stacks.deployments import history, outcome, recording, restoration, retries, texts
+from swarm_agent.stacks.deployments import history, outcome, recording, retries, texts
 from swarm_agent.stacks.deployments.restoration import RestoredService, StackRestoration
-from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
 from swarm_agent.stacks.planning import (
     change_details,
     databases,
@@ -142,17 +141,14 @@ class StackDraft:
         self._replace_others(command.replaces)
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
-        after_rollback = last is not None and last.state == "rollback"
-        awaited: set[str] = set()
-        for one in spec.services:
-            with name_errors("service", one):  # the first to parse its labels
-                awaited |= restoration.list_awaited(self._name, [one])
+        awaited = history.list_awaited(self._name, (*spec.services, *held))  # the first to parse labels
         # Before conflicts of ports and routes, which a client may resolve by removing the old service.
         self._check_data(spec, kept, held)
         given = []
         for one in spec.services:
             with name_errors("service", one), self._suggest_pruning(wanted):
-                given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
+                given.append(self._deploy_service(one, command, awaited))
+        self._mark_awaited(wanted, awaited)
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(store, spec)
         self.warnings += databases.list_renamed_brokers(spec)
@@ -446,32 +442,45 @@ class StackDraft:
             self._note("update", word, spec.name)
         self.view.put(msgspec.structs.replace(there, spec=bare, number=number))
 
-    def _deploy_service(
-        self, given: ServiceSpec, command: ApplyStack, awaited: set[str], *, after_rollback: bool
-    ) -> ServiceSpec:
+    def _deploy_service(self, given: ServiceSpec, command: ApplyStack, awaited: set[str]) -> ServiceSpec:
         """Return the spec as the stack remembers it."""
         there: Service | None = self._theirs(Service, given.name)
         versions, rerun = None, False
         if there is not None:
             given, unknown = service_rows.with_known_digest(given, there.spec)
             self.warnings += unknown
-            # Other services wait for an awaited one, and a rollback leaves failed jobs as they were.
-            repeats = after_rollback or (there.spec.name or "").lower() in awaited
-            once = restoration.runs_once(there.spec, awaited)
-            rerun = repeats and once and dependencies.has_failed_for_good(self.view, there)
+            rerun = self._repeats_failure(there, awaited)
             rerun = rerun or self._repeats_migration(there) or self._names_volumes(there, given)
-        # A rollback or a partial deployment has set newer versions of contents aside.
-        if there is not None and (after_rollback or has_rolled_itself_back(there) or self._was_held(there)):
+            # A rollback or a partial deployment may have set newer versions of contents aside.
             versions = change_details.choose_declared_versions(
                 self.view, there, with_ids(self.view, given), command.spec
             )
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given
 
-    def _was_held(self, service: Service) -> bool:
-        stack = self._backend.store.stacks.get(self._name)
-        only = stack.deployments[-1].only if stack is not None and stack.deployments else ()
-        return bool(only) and service.spec.name not in only
+    def _mark_awaited(self, wanted: Container[str], awaited: Container[str]) -> None:
+        """Store with the deployed services whether the files await them, as a held one may not do yet."""
+        for service in list_services(self.view, self._name):
+            name = (service.spec.name or "").lower()
+            if name not in wanted or service.awaited == (name in awaited):
+                continue
+            if history.is_upgraded(self.view):
+                self.view.put(msgspec.structs.replace(service, awaited=name in awaited))
+            elif self._only and service.job is None and not dependencies.is_awaited(self.view, service):
+                raise FailedPrecondition(
+                    f"only a service that is held back awaits {service.spec.name}, and the swarm needs "
+                    f"feature level {features.CURRENT} to remember that: deploy both together"
+                )
+
+    def _repeats_failure(self, service: Service, awaited: Container[str]) -> bool:
+        """Return whether a failed one-time service runs again: others await it, or a rollback has left it."""
+        if options(service.spec.labels).schedule is not None:
+            return False
+        stack, job = self._backend.store.stacks.get(self._name), service.job
+        rollbacks = (one for one in (stack.deployments if stack else ()) if one.state == "rollback")
+        was_left = job is not None and any(one.at > job.last_execution for one in rollbacks)
+        is_due = was_left or (service.spec.name or "").lower() in awaited
+        return is_due and dependencies.has_failed_for_good(self.view, service)
 
     def _repeats_migration(self, service: Service) -> bool:
         """Decide on the stored state, because the draft has released the services' dependencies."""
@@ -558,7 +567,7 @@ class StackDraft:
                 spec.name,
                 ID=service.id,
                 NewRevision=revision.id != there.revision_id,
-                Changes=changes if versions is None else with_versions,
+                Changes=with_versions if self._sets_versions(there, versions) else changes,
                 **change_details.describe_entries(view, there.spec, spec, with_versions),
             )
         if view.revisions.get(revision.id) is None:
@@ -567,6 +576,12 @@ class StackDraft:
         view.put(service)
         self.services.append((service, revision))
         return True
+
+    def _sets_versions(self, service: Service, versions: Mapping[str, int] | None) -> bool:
+        """Return whether a service gets versions of contents that no other change of the draft shows."""
+        revision = self.view.revisions.get(service.revision_id)
+        known = {*self._list_new_versions(), *(revision.contents if revision else ())}
+        return any(ContentRef(owner=id_, number=n) not in known for id_, n in (versions or {}).items())
 
     def _append(self, stack: Stack, state: str, message: str = "") -> Stack:
         """Return the stack with this change as its latest deployment."""

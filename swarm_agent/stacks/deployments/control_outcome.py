@@ -11,11 +11,9 @@ from collections.abc import Sequence
 
 from swarm_agent.core.control.tasks import at_work, live, lost_node, runs_under_lease, stopped
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.outcome import ChangeOutcome, judge_change
-from swarm_agent.stacks.deployments.restoration import list_awaited
 from swarm_agent.status.slots import StateReason, get_host
 
 
@@ -59,10 +57,7 @@ def _judge_start(
 ) -> ChangeOutcome:
     if halted := next((one for one in services if one.stopped_at), None):
         return _supersede(halted.spec.name or "", "stopped")
-    specs = [one.spec for one in view.services.all()]
-    stacks = {one.spec.labels.get(STACK_LABEL, "") for one in services}
-    awaited = {name for stack in stacks for name in list_awaited(stack, specs)}
-    outcome = judge_change(view, subject, list(services), awaited, (since, since), now)
+    outcome = judge_change(view, subject, list(services), (since, since), now)
     if outcome.state == "succeeded" and (busy := next((s for s in services if _has_surplus(view, s)), None)):
         return ChangeOutcome("pending", StateReason.STOPPING, "", busy.spec.name or "")
     return outcome

@@ -11,8 +11,11 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.revisions import canonical, revision_of, same_but_placement
 from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
@@ -61,7 +64,35 @@ def _capture(view: View, service: Service) -> DeployedService:
         contents=revision.contents if revision is not None else (),
         tracked=service.tracked,
         registry_auth=service.registry_auth,
+        awaited=dependencies.is_awaited(view, service) if is_upgraded(view) else None,
     )
+
+
+def is_upgraded(view: View) -> bool:
+    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
+
+
+def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
+    """Return the names, in lower case, that these specs wait for to complete. Raises InvalidSpec."""
+    found: set[str] = set()
+    for spec in specs:
+        with name_errors("service", spec):
+            awaited = (one.service for one in options(spec.labels).depends_on if one.condition == "completed")
+        found |= {own for name in awaited for own in (name.lower(), f"{stack}_{name}".lower())}
+    return found
+
+
+def list_one_time(stack: str, states: States) -> set[str]:
+    """Return the names of the services that ran once in these states."""
+    # A record of the previous release has only the conditions in its specs.
+    is_old = any(one.awaited is None for one in states.values())
+    named = list_awaited(stack, (one.spec for one in states.values())) if is_old else set()
+    return {
+        name
+        for name, one in states.items()
+        if dependencies.is_declared_once(one.spec)
+        or (not defaults.is_job(one.spec) and (one.awaited or name.lower() in named))
+    }
 
 
 def with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:

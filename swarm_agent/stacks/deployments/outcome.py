@@ -18,10 +18,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from swarm_agent.core.control.orchestrator.dependencies import runs_once
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
@@ -32,7 +32,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import certificates, history, results
-from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once, specs_differ
+from swarm_agent.stacks.deployments.restoration import specs_differ
 from swarm_agent.stacks.deployments.service_state import classify_update, has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 from swarm_agent.stacks.deployments.verdict import (
@@ -91,8 +91,7 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         names += released
         if asked_at > deployment.at:
             own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
-        awaited = list_awaited(stack.id, (service.spec for service in present.values()))
-        outcome = judge_change(view, subject, own, awaited, (deployment.at, asked_at), now)
+        outcome = judge_change(view, subject, own, (deployment.at, asked_at), now)
         if outcome.service in repeated and _is_earlier_crash(outcome, deployment):
             outcome = _postpone(outcome)
         changed = (present[name] for name in names if name in present)
@@ -109,16 +108,13 @@ def judge_revision(view: View, service: Service, number: int, now: int) -> Chang
     subject, current = f"revision {number} of service {name}", get_revision_number(view, service)
     if current == number:
         since = status.started_at if status is not None else _get_change_time(view, service)
-        awaited = list_awaited(
-            service.spec.labels.get(STACK_LABEL, ""), (s.spec for s in view.services.all())
-        )
-        outcome = judge_change(view, subject, [service], awaited, (since, now + 1), now)
+        outcome = judge_change(view, subject, [service], (since, now + 1), now)
         if outcome.state == "succeeded" and certificates.are_pending(
             view, [service], service.updated_at, now
         ):
             outcome = _postpone(outcome)
     elif has_rolled_itself_back(service):
-        outcome = judge_change(view, subject, [service], set(), (0, 0), now)
+        outcome = judge_change(view, subject, [service], (0, 0), now)
     else:
         outcome = _supersede(subject, f"revision {current}")
     return outcome._replace(services=(name,))
@@ -182,13 +178,13 @@ def _get_change_time(view: View, service: Service) -> int:
 
 
 def judge_change(
-    view: View, subject: str, services: list[Service], awaited: set[str], times: tuple[int, int], now: int
+    view: View, subject: str, services: list[Service], times: tuple[int, int], now: int
 ) -> ChangeOutcome:
     """``times``: of the change, and from which on a service's own rollback undoes it."""
     _, asked_at = times
     undone = [one for one in services if was_undone(one, asked_at)]
     others = [one for one in services if one not in undone]
-    verdict = _read_verdict(view, others, awaited, times, now)
+    verdict = _read_verdict(view, others, times, now)
     if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
         verdict = blame(verdict, verdict.service, verdict.obstacle)
     if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
@@ -197,20 +193,18 @@ def judge_change(
     return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
 
 
-def _read_verdict(
-    view: View, services: list[Service], awaited: set[str], times: tuple[int, int], now: int
-) -> DeploymentVerdict:
+def _read_verdict(view: View, services: list[Service], times: tuple[int, int], now: int) -> DeploymentVerdict:
     """Sum up the stored results of a request, and judge only the services that have none."""
     since, asked_at = times
     pending, others = [], []
-    for service in sorted(services, key=lambda one: (not runs_once(one.spec, awaited), one.spec.name)):
+    for service in sorted(services, key=lambda one: (not runs_once(view, one), one.spec.name)):
         if (result := _find_result(view, service, asked_at)) is None:
             others.append(service)
         elif result.state == FAILED:
             return recall(view, service.spec.name or "", result)
         elif result.state == PENDING:
             pending.append(service)
-    verdict = judge_services(view, pending + others, awaited, since, now, asked_at)
+    verdict = judge_services(view, pending + others, since, now, asked_at)
     # Until the leader has decided, the verdict only describes the delay.
     if pending and not any(verdict.service == one.spec.name for one in others):
         return verdict._replace(pending=True, failure="", cause="", route="")
@@ -276,7 +270,7 @@ def _report_failure(
     if len(later) > 1:  # the services' state is no longer that of the rollback
         return _await_rollback(subject, cause, "", busy=False)
     restored = [present[name] for name in list_changed(later[0]) if name in present]
-    verdict = _read_verdict(view, restored, set(), (later[0].at, later[0].at), now)
+    verdict = _read_verdict(view, restored, (later[0].at, later[0].at), now)
     # Services that have rolled themselves back are not among the rollback's changes.
     undone = [
         present[n] for n in list_changed(deployment) if n in present and has_rolled_itself_back(present[n])

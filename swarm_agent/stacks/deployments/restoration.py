@@ -34,7 +34,6 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import backup_scope, host_paths, volume_options
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.http_routes import list_secrets
-from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.objects.spec.specs import ProjectInputs, ServiceSpec
@@ -211,23 +210,22 @@ def specs_differ(one: ServiceSpec, other: ServiceSpec) -> bool:
 
 def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]) -> StackRestoration:
     present = {service.spec.name: service for service in list_services(view, stack.id)}
-    specs = [*(s.spec for s in present.values()), *(s.spec for s in wanted.values() if s is not None)]
-    awaited = list_awaited(stack.id, specs)
+    once = history.list_one_time(stack.id, {name: one for name, one in wanted.items() if one is not None})
     plan = StackRestoration([], set(), [])
     for name, state in sorted(wanted.items()):
         service = present.get(name)
         if state is None:
             if (
                 service is not None
-                and runs_once(service.spec, awaited)
+                and dependencies.runs_once(view, service)
                 and _is_in_first_attempt(view, service)
             ):
                 plan.warnings.append(f"job {name} is not changed, because it is still running")
             elif service is not None:
                 plan.removed.add(name)
-        elif service is None and runs_once(state.spec, awaited):
+        elif service is None and name in once:
             plan.warnings.append(f"job {name} is not created again, because that would run it")
-        elif service is not None and (runs_once(state.spec, awaited) or _has_completed(view, service)):
+        elif service is not None and (name in once or _acts_as_job(view, service)):
             if specs_differ(history.with_network_names(view, service.spec), state.spec):
                 plan.warnings.append(f"job {name} is not rolled back, and its effects are not undone")
         else:
@@ -238,22 +236,12 @@ def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]
     return plan
 
 
-def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
-    """Return the names, in lower case, of the services that others wait for to complete."""
-    found = (one for spec in specs for one in options(spec.labels).depends_on if one.condition == "completed")
-    return {name.lower() for one in found for name in (one.service, f"{stack}_{one.service}")}
-
-
-def runs_once(spec: ServiceSpec, awaited: set[str]) -> bool:
-    if defaults.is_job(spec):
-        return options(spec.labels).schedule is None
-    return (spec.name or "").lower() in awaited
-
-
-def _has_completed(view: View, service: Service) -> bool:
-    """Whether a service that is not declared as a job has behaved like one."""
+def _acts_as_job(view: View, service: Service) -> bool:
+    """Whether a service that is not declared as a job is awaited, or has behaved like one."""
     if service.job is not None:
         return False
+    if dependencies.is_awaited(view, service):
+        return True
     template = service.spec.task_template
     ends = can_finish(service.spec.labels, template) or defaults.restart(template).condition != "any"
     return ends and dependencies.completed(view, service) and not has_replaced_worker(view, service)

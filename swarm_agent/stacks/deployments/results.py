@@ -48,7 +48,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
-from swarm_agent.stacks.deployments.restoration import has_replaced_worker, list_awaited
+from swarm_agent.stacks.deployments.restoration import has_replaced_worker
 from swarm_agent.stacks.deployments.texts import list_changed
 from swarm_agent.stacks.deployments.verdict import (
     EXITED,
@@ -96,6 +96,8 @@ def has_no_replicas(spec: ServiceSpec) -> bool:
 
 def list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
     """Return the unchanged services that had never run, because they waited for one that it changed."""
+    if deployment.released is not None:  # a new deployment has none yet, nor has one of the previous release
+        return list(deployment.released)
     changed = set(list_changed(deployment))
     released: list[str] = []
     waiting = {
@@ -152,9 +154,12 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
             continue
         closed[name] = replace(closed.get(name, result), state=UNPROVEN, judged_at=new.at)
         if service is not None and not is_kept:
-            awaited = list_awaited(stack.id, (one.spec for one in present.values()))
-            if (verdict := explain_unfinished(view, service, awaited, result.since, new.at)).failure:
+            verdict = explain_unfinished(view, service, result.since, new.at)
+            if verdict.failure:
                 closed[name] = record_failure(result, verdict, new.at)
+    if history.is_upgraded(view):
+        kept = {name: service for name, service in present.items() if name in new.services}
+        new = replace(new, released=tuple(list_released(view, new, kept)))
     return _store(stack, closed), _assign(new, opened)
 
 
@@ -217,7 +222,6 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     last = stack.deployments[-1]
     stored = get_results(last)
     present = _map_services(view, stack) if stored else {}
-    awaited = list_awaited(stack.id, (service.spec for service in present.values()))
     # A service that is starting excuses crashes only in the deployment whose client waits for it.
     groups: dict[int, list[tuple[Service, int]]] = {}
     released = list_released(view, last, present)
@@ -232,7 +236,7 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
         else:
             yield name, _judge_replaced(view, stack, name, service, now)
     # A service that runs its release has not undone it, so any rollback of its own concerned a later change.
-    verdicts = {v.service: v for one in groups.values() for v in judge_each(view, one, awaited, now, now + 1)}
+    verdicts = {v.service: v for one in groups.values() for v in judge_each(view, one, now, now + 1)}
     for service, _ in chain.from_iterable(groups.values()):
         name = service.spec.name or ""
         verdict = verdicts.get(name, DeploymentVerdict())  # a job with a schedule has none

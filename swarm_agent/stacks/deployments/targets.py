@@ -33,7 +33,6 @@ from swarm_agent.core.objects.stored.deployment_records import (
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
-from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
 from swarm_agent.stacks.deployments.results import (
     get_results,
     has_no_replicas,
@@ -196,9 +195,9 @@ def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, 
     states = deployment.services
     results = get_results(deployment).items()
     doubtful = sorted(name for name, one in results if one.state != SUCCEEDED and not was_found_running(one))
-    awaited = list_awaited(stack.id, (one.spec for one in states.values())) if doubtful else set()
+    once = history.list_one_time(stack.id, states) if doubtful else set()
     for name in doubtful:
-        if not (runs_once(states[name].spec, awaited) or _has_never_worked(stack, deployment, name)):
+        if not (name in once or _has_never_worked(stack, deployment, name)):
             yield name, states[name]
 
 

@@ -29,6 +29,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator import global_
+from swarm_agent.core.control.orchestrator.dependencies import runs_once
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed, ran_long
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
 from swarm_agent.core.control.orchestrator.update_budget import extend_for_upgrade, get_start_deadline
@@ -49,10 +50,8 @@ from swarm_agent.core.store import View, slot_index_key
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import (
     has_replaced_worker,
-    list_awaited,
     list_interrupted,
     plan_undo,
-    runs_once,
     was_changed_since,
 )
 from swarm_agent.stacks.deployments.service_state import (
@@ -115,21 +114,19 @@ def recall(view: View, service: str, result: ServiceResult) -> DeploymentVerdict
 def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
     """Judge a stack's running deployment, except for services whose containers were changed since."""
     deployment = stack.deployments[-1]
-    services = list_services(view, stack.id)
     own = [
         service
-        for service in services
+        for service in list_services(view, stack.id)
         if (name := service.spec.name or "") in deployment.before
         and not (service.stopped_at or was_changed_since(deployment, name, service))
     ]
-    awaited = list_awaited(stack.id, (service.spec for service in services))
     stranded = (  # ``explain_stranded`` has failed these as the deployment began
         recall(view, name, result)
         for name, one in deployment.services.items()
         if (result := one.result) and result.cause == Cause.NO_NODE and result.judged_at == result.since
         if name in deployment.before
     )
-    verdict = next(stranded, None) or judge_services(view, own, awaited, deployment.at, now)
+    verdict = next(stranded, None) or judge_services(view, own, deployment.at, now)
     if not verdict.failure:
         return verdict._replace(pending=verdict.pending or now < deployment.at + MIN_MONITOR)
     blamed_id = verdict.task.id if verdict.task is not None else ""
@@ -138,14 +135,14 @@ def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
 
 
 def judge_services(
-    view: View, services: Iterable[Service], awaited: set[str], since: int, now: int, asked_at: int = 0
+    view: View, services: Iterable[Service], since: int, now: int, asked_at: int = 0
 ) -> DeploymentVerdict:
-    """``awaited``: see ``list_awaited``; ``since``: the time of the change.
+    """``since``: the time of the change.
 
     ``asked_at``: the time of a later request that repeats it. A rollback before that is no failure.
     """
     changes = [(one, since) for one in services if not 0 < one.stopped_at <= max(since, asked_at)]
-    verdicts = judge_each(view, changes, awaited, now, asked_at)
+    verdicts = judge_each(view, changes, now, asked_at)
     return next((verdict for verdict in verdicts if verdict.failure), None) or min(
         (verdict for verdict in verdicts if verdict.pending),
         key=lambda v: (not v.obstacle, v.task is None, v.reason == StateReason.DEPENDENCY),
@@ -154,14 +151,14 @@ def judge_services(
 
 
 def judge_each(
-    view: View, changes: Iterable[tuple[Service, int]], awaited: set[str], now: int, asked_at: int
+    view: View, changes: Iterable[tuple[Service, int]], now: int, asked_at: int
 ) -> list[DeploymentVerdict]:
     """Return the verdict on each service without a schedule. ``changes``: with the times of their changes."""
     judged = []
     # Jobs come first, because other services may have failed because of them.
-    for service, since in sorted(changes, key=lambda c: (not runs_once(c[0].spec, awaited), c[0].spec.name)):
+    for service, since in sorted(changes, key=lambda c: (not runs_once(view, c[0]), c[0].spec.name)):
         if options(service.spec.labels).schedule is None:
-            once = runs_once(service.spec, awaited)
+            once = runs_once(view, service)
             if service.stopped_at:
                 verdict = DeploymentVerdict(StateReason.STOPPED, pending=True, obstacle="it was stopped")
                 verdict = verdict._replace(doubt=STOPPED)
@@ -224,11 +221,9 @@ def explain_undone(view: View, service: Service, now: int) -> DeploymentVerdict:
     return blame(verdict, service.spec.name or "", verdict.failure)
 
 
-def explain_unfinished(
-    view: View, service: Service, awaited: set[str], since: int, now: int
-) -> DeploymentVerdict:
+def explain_unfinished(view: View, service: Service, since: int, now: int) -> DeploymentVerdict:
     """Judge a release that is being replaced: it has also failed if a task is at fault and none works."""
-    verdict = judge_services(view, [service], awaited, since, now, now + 1)
+    verdict = judge_services(view, [service], since, now, now + 1)
     task = verdict.task
     if verdict.failure or task is None or task.revision_id != service.revision_id:
         return verdict

@@ -14,7 +14,7 @@ from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
-from swarm_agent.stacks.deployments.restoration import list_awaited
+from swarm_agent.stacks.deployments.history import list_awaited
 
 ImagePaths = Mapping[str | None, tuple[str, ...] | None]
 """Where images have data, by service name; None if one could not be read."""

@@ -68,7 +68,7 @@ def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> st
     needs_none = result is None if service.stopped_at else any(has_worked(task, now) for task in tasks)
     if needs_none or has_no_replicas(service.spec):
         return ""
-    return "".join(one.doubt for one in judge_each(view, [(service, now)], set(), now, now))
+    return "".join(one.doubt for one in judge_each(view, [(service, now)], now, now))
 
 
 def _list_tasks(view: View, service: Service) -> list[Task]:

@@ -58,5 +58,5 @@ def test_task_that_was_healthy_gets_no_advice_about_its_start(c):
 def test_one_start_timeout_fails_a_deployment(c, code):
     since = c.now
     service = c.service(create_unhealthy(c, "web", code=code))
-    failure = verdict.judge_services(c.store, [service], set(), since, c.now).failure
+    failure = verdict.judge_services(c.store, [service], since, c.now).failure
     assert ("longer swarm-agent.health.start-timeout" in failure) if code else not failure

@@ -21,7 +21,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.declarations import Dependency
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Revision, Service, Task
 from swarm_agent.core.store import View
 
@@ -114,9 +114,24 @@ def _resolve_awaited(view: View, service: Service) -> Iterator[Service]:
 
 
 def is_awaited(view: View, service: Service) -> bool:
-    """Return whether another service waits for this one to complete."""
+    """Return whether another service waits for this one to complete, in the deployed files or in the swarm.
+
+    The latter covers what no deployment has stored, such as the services of Docker's clients.
+    """
+    if service.awaited:
+        return True
     waiting = view.services.by("awaits", (service.spec.name or "").lower())
     return any(one.id == service.id for other in waiting for one in _resolve_awaited(view, other))
+
+
+def runs_once(view: View, service: Service) -> bool:
+    """Return whether a release of the service has worked only once it has completed."""
+    return is_declared_once(service.spec) or (not defaults.is_job(service.spec) and is_awaited(view, service))
+
+
+def is_declared_once(spec: ServiceSpec) -> bool:
+    """Return whether the spec alone makes a service run once: it is a job without a schedule."""
+    return defaults.is_job(spec) and options(spec.labels).schedule is None
 
 
 def _has_run(task: Task) -> bool:

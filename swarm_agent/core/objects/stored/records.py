@@ -394,6 +394,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     started_at: int = 0  # of the last request to start it, which frees its ended slots
     kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
     image_paths: tuple[str, ...] = ()  # where any of its images has had data; level 15
+    awaited: bool = False  # the files of its last deployment wait for it to complete; level 15
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

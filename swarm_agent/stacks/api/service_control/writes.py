@@ -37,7 +37,6 @@ from swarm_agent.stacks.api.service_control.requests import (
     ControlledView,
     select_services,
 )
-from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
 from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
 from swarm_agent.stacks.planning.stack_warnings import list_full_networks
 from swarm_agent.status.slots import StateReason
@@ -72,7 +71,6 @@ class _ControlDraft:
         self.retried: list[Service] = []
         listed = select_services(self._store, command)
         services = list({one.id: one for one in listed}.values())
-        self._awaited = list_awaited(command.stack, (one.spec for one in services))
         for service in services:
             service_rows.check_changeable(service)
         if command.action == "stop":
@@ -150,7 +148,7 @@ class _ControlDraft:
         name = service.spec.name
         if not self._has_tasks(service) or options(service.spec.labels).schedule is not None:
             self._start(service)
-        elif runs_once(service.spec, self._awaited) and not self._is_named:
+        elif dependencies.runs_once(self._store, service) and not self._is_named:
             self._note(service, "none", f"is a one-time task; to run it again: swarmctl restart {name}")
         elif is_unfinished(service) and dependencies.has_older_task(self._store, service):
             raise FailedPrecondition(

@@ -14,6 +14,7 @@ from swarm_agent.core.control.allocator import allocate_network, allocate_servic
 from swarm_agent.core.control.controller import run_all
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.service import reconcile_service
+from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.scheduler.feasibility import local_volumes
 from swarm_agent.core.control.scheduler.scheduler import place
 from swarm_agent.core.control.tasks import live, predict_state
@@ -43,6 +44,7 @@ class PlanStep(msgspec.Struct, frozen=True):
     before: str = ""  # node ids
     after: str = ""
     reasons: tuple[Reason, ...] = ()  # why no node accepts it, or a remark about the chosen node
+    stops: bool = False  # of ``wait``: the slot's task does not run until its successor has a node
 
 
 def forecast(
@@ -54,9 +56,10 @@ def forecast(
     networks: Iterable[Network] = (),
     removed: Iterable[Service] = (),
     stacks: Iterable[Stack] = (),
+    tasks: Iterable[Task] = (),
 ) -> dict[str, tuple[PlanStep, ...]]:
     """Compare each slot of ``services`` (as they would be stored) before and after; by service id. ``networks``, ``stacks``: those that they use.
-    ``memory`` is unchanged when this returns."""
+    ``tasks``: those that the command itself writes. ``memory`` is unchanged when this returns."""
     p = Transaction(store, memory, now, new_id)
     try:
         for gone in removed:  # their ports and reservations become free
@@ -65,8 +68,8 @@ def forecast(
         for network in networks:
             p.put(network)
             allocate_network(p, network)
-        for stack in stacks:
-            p.put(stack)
+        for row in (*stacks, *tasks):
+            p.put(row)
         for service, revision in services:  # the node of a shared volume must suit its later users too
             if p.view.services.get(service.id) is None and local_volumes(revision):
                 p.put(revision)
@@ -78,20 +81,27 @@ def forecast(
 
 def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[PlanStep, ...]:
     p.view.group(service.id)
-    before = {t.slot_key: t for t in p.view.tasks.by("service", service.id) if _fills_slot(t)}
     if p.view.revisions.get(revision.id) is None:
         p.put(revision)
     p.put(_at_once(service))
     _run(p, service.id)
-    after: dict[int | str, Task] = {}
+    after = filter(_fills_slot, p.view.tasks.by("service", service.id))
+    placed = [task if task.node_id else _predict_node(p, task) for task in after]
+    return compare_slots(p.view.base.tasks.by("service", service.id), placed, revision.id)
+
+
+def compare_slots(before: Iterable[Task], after: Iterable[Task], revision_id: str) -> tuple[PlanStep, ...]:
+    """Return a step for each slot of a service, given its tasks before and after a change to a revision."""
+    earlier = sorted(filter(_fills_slot, before), key=lambda t: t.status.state == TaskState.RUNNING)
+    known, later = {task.id for task in earlier}, list(filter(_fills_slot, after))
     # where an old task still runs beside its pending successor, the successor is shown
-    for task in sorted(p.view.tasks.by("service", service.id), key=lambda t: t.revision_id == revision.id):
-        if _fills_slot(task):
-            after[task.slot_key] = task if task.node_id else _predict_node(p, task)
-    slot_keys = sorted({*before, *after}, key=str)
+    later.sort(key=lambda t: (t.revision_id == revision_id, t.id not in known, not t.node_id))
+    old, new = ({task.slot_key: task for task in tasks} for tasks in (earlier, later))
+    remaining = {task.id for task in later}
+    slot_keys = sorted({*old, *new}, key=str)
     if all(isinstance(x, int) for x in slot_keys):
         slot_keys.sort(key=int)
-    return tuple(_step(x, before.get(x), after.get(x)) for x in slot_keys)
+    return tuple(_step(x, old.get(x), new.get(x), remaining) for x in slot_keys)
 
 
 def _predict_node(p: Transaction, task: Task) -> Task:
@@ -115,7 +125,9 @@ def _at_once(service: Service) -> Service:
     )
     labels = {key: value for key, value in service.spec.labels.items() if key != f"{PREFIX}depends-on"}
     spec = msgspec.structs.replace(service.spec, update_config=config, labels=labels)
-    return msgspec.structs.replace(service, spec=spec, update_status=None)
+    status = service.update_status
+    is_paused = status is not None and status.state in PAUSED
+    return msgspec.structs.replace(service, spec=spec, update_status=status if is_paused else None)
 
 
 def _run(p: Transaction, service_id: str) -> None:
@@ -150,17 +162,20 @@ def _obey(p: Transaction, service_id: str) -> bool:
     return moved
 
 
-def _step(slot_key: int | str, before: Task | None, after: Task | None) -> PlanStep:
+def _step(slot_key: int | str, before: Task | None, after: Task | None, remaining: set[str]) -> PlanStep:
     if before is None and after is not None:
         action = "create" if after.node_id else "wait"
         return PlanStep(slot_key, action, "", after.node_id, after.reasons)
     if after is None:
         return PlanStep(slot_key, "remove", before.node_id if before is not None else "")
     assert before is not None
+    if after.node_id and not before.node_id:
+        return PlanStep(slot_key, "create", "", after.node_id, after.reasons)
     if before.id == after.id:
         action = "keep" if after.node_id or after.status.state != TaskState.PENDING else "wait"
         return PlanStep(slot_key, action, before.node_id, after.node_id, after.reasons)
     if not after.node_id:
-        return PlanStep(slot_key, "wait", before.node_id, "", after.reasons)
+        stops = bool(before.node_id) and not before.status.state.terminal and before.id not in remaining
+        return PlanStep(slot_key, "wait", before.node_id, "", after.reasons, stops)
     action = "replace" if before.node_id == after.node_id else "move"
     return PlanStep(slot_key, action, before.node_id, after.node_id, after.reasons)

@@ -139,6 +139,7 @@ class RunJob(Command, frozen=True):
 
     service: str
     force: bool = False
+    version: int = 0  # 0 for any
 
 
 class CreateOneOff(Command, frozen=True):
@@ -167,6 +168,7 @@ class Rebalance(Command, frozen=True):
     services: tuple[str, ...] = ()
     parallel: int = 1
     apply: bool = False
+    fingerprint: str = ""  # ``digest_moves`` of a report: refuse if other tasks would move
 
 
 class Examine(Command, frozen=True):
@@ -555,6 +557,10 @@ class DryRun(Command, frozen=True):
     command: AnyCommand
 
 
+class Preview(DryRun, frozen=True):
+    """A dry run whose response also has ``Changes``: those of each service and its tasks. Feature level 15."""
+
+
 AnyCommand = (
     UpdateSwarm
     | UpdateNode
@@ -627,4 +633,5 @@ AnyCommand = (
     | BackUpState
     | GiveUpData
     | DryRun
+    | Preview
 )

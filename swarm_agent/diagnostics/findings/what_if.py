@@ -19,6 +19,7 @@ import msgspec
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.control.model import ClusterModel
+from swarm_agent.core.control.plan import compare_slots
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import live, lost_node, runs_under_lease
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -26,7 +27,7 @@ from swarm_agent.core.objects.labels import http_routes
 from swarm_agent.core.objects.leases import FENCE_S
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.stored.records import Node, Service, Task, VolumeClaim
+from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.core.objects.volumes import describe_data, has_copy
 from swarm_agent.core.store import Store
@@ -102,10 +103,23 @@ class StrandedVolume(msgspec.Struct, frozen=True, rename="pascal"):
     loss_seconds: float | None = None  # of writes, if a standby has the rest
 
 
+class SlotChange(msgspec.Struct, frozen=True, rename="pascal"):
+    """What a drain or an activation does to a slot, as in a service's plan. ``slot``: 0 for a global task."""
+
+    service: str
+    slot: int
+    action: str
+    before: str
+    after: str
+    reasons: tuple[str, ...]
+    stops: bool
+
+
 class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     """``lost``, ``added``: host names. ``managers``: how many would work, of ``managers_of``; ``quorum``: whether the swarm could still be changed.
     ``harm``: whether something would stay down, lack its data, or could not be changed, until a host is back.
-    ``unrouted``: the services whose routes would be down, because no proxy host would be left."""
+    ``unrouted``: the services whose routes would be down, because no proxy host would be left.
+    ``steps``: of a drain or an activation, for each task that it concerns, including those of global services."""
 
     lost: tuple[str, ...]
     added: str
@@ -118,6 +132,7 @@ class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     harm: bool
     volumes: tuple[StrandedVolume, ...] = ()
     unrouted: tuple[str, ...] = ()
+    steps: tuple[SlotChange, ...] = ()
 
 
 class Present(NamedTuple):
@@ -153,6 +168,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     store = model.store
     lost = [node for node in map(store.nodes.get, question.lose) if node is not None]
     added, unrouted = "", _list_unrouted(store, question.lose)
+    tasks = list(store.tasks.all()) if question.drain or question.activate else []
     if lost:
         model.write(*map(_down, lost))
     if like := store.nodes.get(question.add):
@@ -218,6 +234,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         managers_of=len(managers),
         quorum=quorum,
         unrouted=unrouted,
+        steps=tuple(_list_steps(store, tasks, question)),
         harm=bool(stranded or stuck or unrouted)
         or not quorum
         or any(one.seconds is None for one in interrupted),
@@ -233,6 +250,30 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
     )
+
+
+def _list_steps(store: Store, tasks: list[Task], question: Supposition) -> Iterable[SlotChange]:
+    """Compare ``tasks`` with the model's. Other updates go on meanwhile, and are left out."""
+    node_id = question.drain or question.activate
+    before: defaultdict[str, list[Task]] = defaultdict(list)
+    for task in tasks:
+        before[task.service_id].append(task)
+    for service in sorted(store.services.all(), key=lambda one: one.spec.name or "") if node_id else ():
+        own, after = before[service.id], store.tasks.by("service", service.id)
+        active = {task.slot_key for task in own if task.node_id == node_id and not task.status.state.terminal}
+        for step in compare_slots(own, after, service.revision_id):
+            arrives = step.after not in ("", step.before) and (step.after == node_id or not step.before)
+            if arrives or (question.drain and step.slot_key in active):
+                hosts = (
+                    _name(node) if node else "" for node in map(store.nodes.get, (step.before, step.after))
+                )
+                slot = step.slot_key if isinstance(step.slot_key, int) else 0
+                name, reasons = service.spec.name or "", _describe_reasons(step.reasons)
+                yield SlotChange(name, slot, step.action, next(hosts), next(hosts), reasons, step.stops)
+
+
+def _describe_reasons(reasons: Iterable[Reason]) -> tuple[str, ...]:
+    return tuple(f"{reason.text}: {reason.best}" if reason.best else reason.text for reason in reasons)
 
 
 def _list_unrouted(store: Store, lost: tuple[str, ...]) -> tuple[str, ...]:
@@ -433,7 +474,7 @@ def _interrupted(
 def _stranded(store: Store, task: Task, lack: str | None) -> Stranded:
     slot = (one for one in store.tasks.by("service", task.service_id) if one.slot_key == task.slot_key)
     reasons = next((one.reasons for one in slot if live(one) and not one.node_id), ())
-    told = tuple(f"{reason.text}: {reason.best}" if reason.best else reason.text for reason in reasons)
+    told = _describe_reasons(reasons)
     return Stranded(task.service_name, task.slot, _host(store, task), (lack,) if lack else told)
 
 

@@ -16,6 +16,7 @@ COMMANDS: CommandHandlers = {
     commands.AbandonRun: abandon_writes.abandon,
     ControlServices: control_writes.control,
     commands.PlanService: plans.plan,
+    commands.Preview: plans.preview,
     commands.ApplyStack: stack_writes.apply,
     commands.RollBackStack: stack_rollback.roll_back,
     commands.FinishDeployment: stack_rollback.finish,

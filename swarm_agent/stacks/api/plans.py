@@ -1,8 +1,9 @@
-"""Plans changes of services, on the leader, which has the controllers' memory."""
+"""Previews changes of services on the leader: a dry run of the real command, and a forecast of its tasks."""
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 
 import msgspec
 
@@ -10,24 +11,20 @@ from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Leader, Reader
 from swarm_agent.core.api.docker import services
 from swarm_agent.core.api.leader import service_rows
-from swarm_agent.core.api.leader.writes import check_policies, run_surveys
-from swarm_agent.core.control import filled_values
-from swarm_agent.core.control.orchestrator import stopping
+from swarm_agent.core.api.leader.dry_runs import DryRunLeader
+from swarm_agent.core.api.leader.execute import run_dry
 from swarm_agent.core.control.plan import PlanStep, forecast
-from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects.commands import PlanService, PlanServices
+from swarm_agent.core.objects.commands import CreateService, PlanService, PlanServices, Preview, UpdateService
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import name_servers
 from swarm_agent.core.objects.spec.diff import service_diff
-from swarm_agent.core.store import Group, Put
-from swarm_agent.data.findings import volumes
+from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.store import PendingView
 from swarm_agent.stacks.api.filled_services import find_stored
 from swarm_agent.stacks.api.service_images.image_paths import read_image_paths
-from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
+from swarm_agent.stacks.planning import change_details
 from swarm_agent.stacks.planning.expected_volumes import has_kept
 from swarm_agent.stacks.planning.succession import SuccessionPlanner
-from swarm_agent.stacks.planning.update_forecast import list_update_warnings
 
 MAX_TASKS = 5000  # a dry run blocks the leader until it is done
 
@@ -40,52 +37,77 @@ async def parse_plan(backend: Reader, request: Request) -> PlanService:
 async def plan(backend: Leader, command: PlanService) -> Response:
     """What it would do to create a service or, if there is one of this name, to update it.
 
-    The checks are those of the real call. ``Index`` is the version of the service that the plan is based on. An update that states it is
+    It is a dry run of the real command. ``Index`` is the version of the service that the plan is based on. An update that states it is
     refused if the service has changed since.
     """
     await backend.read_barrier()
-    store = backend.store
-    spec = service_rows.resolved(store, command.spec)
-    now = next(iter(store.services.by("name", (spec.name or "").lower())), None)
-    if now is not None:
-        spec = filled_values.prepare_write(name_servers.keep_stored(spec, now.spec), now.spec)
-    service_rows.acceptable(backend, store, spec, now.spec if now is not None else None)
-    if max(service_rows.size(store, s) for s in (spec, now.spec if now is not None else spec)) > MAX_TASKS:
+    spec, dry = command.spec, DryRunLeader(backend)
+    now = next(iter(backend.store.services.by("name", (spec.name or "").lower())), None)
+    write = CreateService(spec) if now is None else UpdateService(now.id, now.version, spec)
+    warnings = msgspec.json.decode((await run_dry(dry, write)).body)["Warnings"]
+    (change,) = _describe_services(backend, dry.view)
+    if "Placement" not in change:
         raise HttpError(
             400, f"cannot plan more than {MAX_TASKS} tasks: it would block the leader for too long"
         )
-    if now is None:
-        after, revision = service_rows.created(backend, store, backend.new_id(), spec, "")
-    else:
-        after, revision = service_rows.updated(backend, store, now, spec, "")
-        after = stopping.resume(after, backend.now()) if after.stopped_at else after
-    check_policies(backend, (Group(after.id, (Put(revision, 0), Put(after, after.version))),))
-    found = forecast(store, backend.controllers.memory, backend.now(), backend.new_id, [(after, revision)])
-    steps = found[after.id]
-    warnings = list_update_warnings(store, backend.controllers.usage, after, revision)
-    warnings += volumes.list_warnings(store, after)
-    if now is not None:
-        warnings += list_scaling_warnings(spec, now.spec)
-    changes = service_diff(now.spec, keep_live_count(spec, now.spec)) if now is not None else ()
-    if now is None:
-        action = "create"
-    else:
-        touched = changes or any(s.action not in ("keep", "wait") for s in steps)
-        action = "update" if touched else "none"
-    if action != "none":
-        await run_surveys(backend, [spec])
-        warnings += await check_new_servers(backend, store, [after], None)
     return json_response(
         {
-            "Action": action,
+            **{key: change[key] for key in ("Action", "Changes", "NewRevision", "Tasks", "Placement")},
             "Index": now.version if now is not None else 0,
-            "Changes": [msgspec.to_builtins(c) for c in changes],
-            "NewRevision": now is None or now.revision_id != revision.id,
-            "Tasks": dict(Counter(s.action for s in steps)),
-            "Placement": [shown_step(backend, s) for s in steps],
             **({"Warnings": warnings} if warnings else {}),
         }
     )
+
+
+async def preview(backend: Leader, command: Preview) -> Response:
+    """Return the response of a dry run, with the changes of services in the form of a stack's plan."""
+    await backend.read_barrier()
+    dry = DryRunLeader(backend)
+    response = msgspec.json.decode((await run_dry(dry, command.command)).body or b"{}")
+    changes = _describe_services(backend, dry.view)
+    for change in changes:
+        before, after = backend.store.services.get(change["ID"]), dry.view.services.local[change["ID"]]
+        if before is not None and (revision := dry.view.revisions.get(after.revision_id)):
+            change["Changes"] += change_details.list_version_changes(dry.view, before, revision)
+            fields = change["Changes"]
+            change.update(change_details.describe_entries(dry.view, before.spec, after.spec, fields))
+    return json_response({**response, "Changes": changes})
+
+
+def _describe_services(backend: Leader, view: PendingView) -> list[Json]:
+    """Describe each service that a dry run has written. Too many tasks get no forecast."""
+    store = backend.store
+    written = [
+        (service, revision)
+        for service in view.services.local.values()
+        if (revision := view.revisions.get(service.revision_id))
+    ]
+    sizes = (
+        max(
+            service_rows.size(store, one.spec) for one in (service, store.services.get(service.id) or service)
+        )
+        for service, _ in written
+    )
+    steps: dict[str, tuple[PlanStep, ...]] = {}
+    if sum(sizes) <= MAX_TASKS:
+        memory, tasks = backend.controllers.memory, view.tasks.local.values()
+        steps = forecast(store, memory, backend.now(), backend.new_id, written, tasks=tasks)
+    return [_describe_service(backend, service, steps.get(service.id)) for service, _ in written]
+
+
+def _describe_service(backend: Leader, after: Service, steps: tuple[PlanStep, ...] | None) -> Json:
+    before = backend.store.services.get(after.id)
+    fields = service_diff(before.spec, after.spec) if before is not None else ()
+    is_touched = fields or any(step.action not in ("keep", "wait") for step in steps or ())
+    return {
+        "Kind": "service",
+        "Name": after.spec.name,
+        "ID": after.id,
+        "Action": "create" if before is None else "update" if is_touched else "none",
+        "Changes": [msgspec.to_builtins(field) for field in fields],
+        "NewRevision": before is None or before.revision_id != after.revision_id,
+        **({} if steps is None else show_steps(backend, steps)),
+    }
 
 
 async def plan_services(backend: Reader, command: PlanServices) -> Response:
@@ -99,7 +121,15 @@ async def plan_services(backend: Reader, command: PlanServices) -> Response:
     return json_response(msgspec.to_builtins(SuccessionPlanner(store, command, paths).plan()))
 
 
-def shown_step(backend: Leader, step: PlanStep) -> Json:
+def show_steps(backend: Leader, steps: Sequence[PlanStep]) -> Json:
+    """Return the fields ``Tasks`` and ``Placement`` of a service's change."""
+    return {
+        "Tasks": dict(Counter(step.action for step in steps)),
+        "Placement": [_show_step(backend, step) for step in steps],
+    }
+
+
+def _show_step(backend: Leader, step: PlanStep) -> Json:
     slot = (
         {"Slot": step.slot_key}
         if isinstance(step.slot_key, int)
@@ -111,4 +141,6 @@ def shown_step(backend: Leader, step: PlanStep) -> Json:
             out[key] = views.host_name(backend.store, node_id)
     if step.reasons:
         out["Reasons"] = views.reasons(step.reasons)
+    if step.stops:
+        out["Stops"] = True
     return out

@@ -69,7 +69,10 @@ class AbandonedView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class StepView(ApiAnswer, frozen=True, kw_only=True):
-    """What happens to one slot, or on one node: ``create``, ``replace``, ``move``, ``remove``, ``keep`` or ``wait``."""
+    """What happens to one slot, or on one node: ``create``, ``replace``, ``move``, ``remove``, ``keep`` or ``wait``.
+
+    ``Stops``: the slot's task stops although its successor has to wait.
+    """
 
     slot: Maybe[int] = UNSET
     node: Maybe[str] = UNSET
@@ -77,6 +80,7 @@ class StepView(ApiAnswer, frozen=True, kw_only=True):
     from_: Maybe[str] = msgspec.field(default=UNSET, name="From")
     to: Maybe[str] = UNSET
     reasons: Maybe[list[ReasonView]] = UNSET
+    stops: Maybe[bool] = UNSET
 
 
 class PlanView(ApiAnswer, frozen=True, kw_only=True):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import msgspec
 
 from swarm_agent.access.policy.quota import list_members
@@ -30,7 +28,7 @@ from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.images import catalog
 from swarm_agent.stacks.api.filled_services import complete_stack
 from swarm_agent.stacks.api.held_changes import describe_held
-from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
+from swarm_agent.stacks.api.plans import MAX_TASKS, show_steps
 from swarm_agent.stacks.api.service_images.image_paths import read_for_stack
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, list_of_stack
@@ -149,13 +147,7 @@ def forecast_placements(backend: Leader, draft: StackDraft) -> dict[str, Json]:
         draft.removed,
         [stack for stack in draft.view.stacks.all() if backend.store.stacks.get(stack.id) is None],
     )
-    return {
-        id_: {
-            "Tasks": dict(Counter(step.action for step in steps)),
-            "Placement": [shown_step(backend, step) for step in steps],
-        }
-        for id_, steps in found.items()
-    }
+    return {id_: show_steps(backend, steps) for id_, steps in found.items()}
 
 
 # --- removal ---------------------------------------------------------------------------------------------------------------

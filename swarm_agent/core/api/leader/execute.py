@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Awaitable
-from typing import Any, cast
+from typing import cast
 
 from swarm_agent.core.api.backend import Backend, Leader, Reader, get_unscoped
 from swarm_agent.core.api.extensions import CommandHandlers
@@ -22,16 +22,16 @@ from swarm_agent.core.api.leader import (
     service_writes,
     swarm_writes,
 )
-from swarm_agent.core.api.leader.writes import ActingLeader, check_policies, list_starting, run_surveys
+from swarm_agent.core.api.leader.dry_runs import DryRunLeader
+from swarm_agent.core.api.leader.writes import ActingLeader
 from swarm_agent.core.api.local_accounts import find_account
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.commands import AnyCommand
 from swarm_agent.core.objects.errors import NotLeading, SwarmError
 from swarm_agent.core.objects.stored.identity_records import ClientCredential
-from swarm_agent.core.objects.stored.records import Config, Secret, Service
+from swarm_agent.core.objects.stored.records import Config, Secret
 from swarm_agent.core.rpc.messages import CommandReply, Order
-from swarm_agent.core.store import ApplyResult, Delete, Group, PendingView, Put, Store
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +67,7 @@ COMMANDS: CommandHandlers = {
     commands.AddConfigVersion: _CONFIGS.add_version,
     commands.SetLogin: login_writes.set_,
     commands.RemoveLogin: login_writes.remove,
-    commands.DryRun: lambda backend, dry: _run(without_writing(backend), dry.command),
+    commands.DryRun: lambda backend, dry: run_dry(DryRunLeader(backend), dry.command),
 }
 
 
@@ -77,6 +77,12 @@ def _run(backend: Leader, command: AnyCommand) -> Awaitable[Response]:
     if handler is None:
         raise HttpError(501, f"this agent has no handler for the command {kind.__name__}")
     return handler(backend, command)
+
+
+def run_dry(backend: DryRunLeader, command: AnyCommand) -> Awaitable[Response]:
+    """Run a command's own handler, so that it refuses and responds as it does for the real command."""
+    check_space(backend.store, command)
+    return _run(cast("Leader", backend), command)
 
 
 async def _carry_out(backend: Backend, order: Order) -> Response:
@@ -141,32 +147,3 @@ async def serve(backend: Backend, order: Order) -> CommandReply:
     except SwarmError as err:
         answer = error_response(err)
     return CommandReply(answer.status, answer.headers, answer.body)
-
-
-def without_writing(backend: Leader) -> Leader:
-    """This backend for one command: it commits nothing, and shows the command's own writes as if they were committed."""
-    return cast("Leader", _DryRun(backend))
-
-
-class _DryRun:
-    """Carries out commands without writing anything: they are checked as usual, and answered as if the swarm had changed."""
-
-    def __init__(self, backend: Leader) -> None:
-        self._backend = backend
-        self.store: Store | PendingView = backend.store
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._backend, name)
-
-    async def propose(self, groups: tuple[Group, ...]) -> ApplyResult:
-        """Accept what the stack policies admit. Warnings are about the rows as they would be then."""
-        check_policies(self._backend, groups)
-        await run_surveys(self._backend, list_starting(self._backend.store, groups))
-        view = PendingView(self._backend.store)
-        for write in (write for group in groups for write in group.writes):
-            if isinstance(write, Put):
-                view.put(write.record)
-            elif isinstance(write, Delete) and write.kind == "service":
-                view.remove(Service, write.id)
-        self.store = view
-        return ApplyResult(self._backend.store.index, (True,) * len(groups))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.dry_runs import get_committed
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.budget import PassBudget
 from swarm_agent.core.control.controller import Steps
@@ -38,7 +39,7 @@ async def retry_slots(backend: Leader, service: Service) -> int:
 def _decide(backend: Leader, service_id: str, left: dict[str, int | str]) -> tuple[Group, ...]:
     """Return the writes of one log entry, a group for each slot. Drop slots that need none from ``left``."""
     service = resolve(backend.store, Service, service_id)
-    p = Transaction(backend.store, backend.controllers.memory, backend.now(), backend.new_id)
+    p = Transaction(get_committed(backend), backend.controllers.memory, backend.now(), backend.new_id)
     try:
         PassBudget(p).run(_retry_each(p, service, left))
     finally:

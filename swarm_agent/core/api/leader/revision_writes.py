@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+
 import msgspec
 
 from swarm_agent.core.api.answers import JobStartedView
@@ -22,6 +24,7 @@ from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.core.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.kept_volumes import shares_local_data
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.http_routes import list_listeners
@@ -128,7 +131,7 @@ async def run(backend: Leader, command: RunJob) -> Response:
         iteration, replaced = changed.job.iteration, _describe_active_run(backend.store, now)
         return [Put(changed, now.version)]
 
-    await write_spec(backend, Service, service.id, service.version, service.id, change)
+    await write_spec(backend, Service, service.id, command.version or service.version, service.id, change)
     warnings = [f"this stops the active {replaced}"] if replaced else []
     return json_response(JobStartedView(iteration=iteration, warnings=warnings))
 
@@ -178,6 +181,19 @@ async def rebalance(backend: Leader, command: Rebalance) -> Response:
     for service in named:
         if service.id not in moving and is_tracked(service) and shares_local_data(service.spec):
             left_out.setdefault(service.spec.name, "its tasks stay with the volumes that they write to")
+    moves = [
+        {
+            "Service": _name(store.services.get(s.service_id)),
+            "Slot": s.slot_key,
+            "TaskID": s.task_id,
+            "From": host_name(store, s.before),
+            "To": host_name(store, s.after),
+            "Why": s.text,
+        }
+        for s in found
+    ]
+    if command.fingerprint not in ("", digest_moves(moves)):
+        raise HttpError(409, "the plan is out of date: review it again")
     if command.apply:
         for service_id in dict.fromkeys(s.service_id for s in found):
             await _wish(backend, service_id, command.parallel)
@@ -187,22 +203,17 @@ async def rebalance(backend: Leader, command: Rebalance) -> Response:
     )
     return json_response(
         {
-            "Moves": [
-                {
-                    "Service": _name(store.services.get(s.service_id)),
-                    "Slot": s.slot_key,
-                    "TaskID": s.task_id,
-                    "From": host_name(store, s.before),
-                    "To": host_name(store, s.after),
-                    "Why": s.text,
-                }
-                for s in found
-            ],
+            "Moves": moves,
             "Tasks": total,
             "LeftOut": left_out,
             "Applied": command.apply and bool(found),
         }
     )
+
+
+def digest_moves(moves: list[Json]) -> str:
+    """Return a fingerprint of which tasks move where."""
+    return hashlib.sha256(repr([(move["TaskID"], move["To"]) for move in moves]).encode()).hexdigest()[:16]
 
 
 async def _wish(backend: Leader, service_id: str, parallel: int) -> None:

@@ -108,6 +108,12 @@ class ActingLeader:
         return Response(204)
 
 
+async def check_proposal(backend: Leader, groups: tuple[Group, ...]) -> None:
+    """Raise what proposing the writes would raise. A dry run calls this instead of ``propose``."""
+    check_policies(backend, groups)
+    await run_surveys(backend, list_starting(backend.store, groups))
+
+
 def check_policies(backend: Leader, groups: tuple[Group, ...]) -> None:
     """Raise what proposing the writes would raise for a stack policy. For plans, which propose nothing."""
     cast("ActingLeader", backend).admit(groups)

@@ -14,6 +14,7 @@ class ControlServices(Command, frozen=True):
 
     ``services``: full names, or short ones of ``stack``. Without any, all services of the stack are meant.
     ``replicas``: for scaling, the count of each entry of ``services``.
+    ``version``: refuse if a service's spec has changed since this index of the store; 0 for any.
     ``force`` has an effect only on a leader of the previous release, which deletes anonymous volumes.
     """
 
@@ -23,3 +24,4 @@ class ControlServices(Command, frozen=True):
     replicas: tuple[int, ...] = ()
     dry_run: bool = False
     force: bool = False
+    version: int = 0

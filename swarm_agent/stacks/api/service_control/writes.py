@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import retry_writes, service_rows
-from swarm_agent.core.api.leader.writes import check_policies
+from swarm_agent.core.api.leader.writes import check_proposal
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import dependencies, jobs, stopping
@@ -24,7 +24,7 @@ from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings, with_count
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.http.server import Response, json_response
-from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, OutOfSequence
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.service_control import ControlServices
@@ -47,7 +47,8 @@ async def control(backend: Leader, command: ControlServices) -> Response:
     while True:
         draft = _ControlDraft(backend, command)
         groups = draft.view.groups()
-        check_policies(backend, groups)
+        if command.dry_run:
+            await check_proposal(backend, groups)
         if command.dry_run or not groups or (await backend.propose(groups)).accepted[0]:
             break
     for service in () if command.dry_run else draft.retried:
@@ -73,6 +74,8 @@ class _ControlDraft:
         services = list({one.id: one for one in listed}.values())
         for service in services:
             service_rows.check_changeable(service)
+            if 0 < command.version < service.spec_version:
+                raise OutOfSequence
         if command.action == "stop":
             self._stop(services)
             return

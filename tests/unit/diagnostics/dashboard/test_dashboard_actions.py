@@ -52,7 +52,7 @@ def test_actions_on_a_service(tmp_path: Path) -> None:
         with_nodes(home, "host2")
         await create(home, {**SPEC, **slow})
         _, text, _ = await asyncio.to_thread(send, home, "GET", f"{PAGES}/plan?do=rollback&service=web")
-        assert "service web has no previous spec to roll back to" in text
+        assert "does not have a previous spec" in text
         said, form = await planned(home, do="scale", service="web", replicas="5")
         assert said == "Scale web: 2 created, 3 kept"
         assert len(list(home.backend.store.tasks.all())) == 3, "nothing was changed"
@@ -92,17 +92,17 @@ def test_actions_on_nodes(tmp_path: Path) -> None:
         await create(home)
         here = sum(task.node_id == NODE_ID for task in home.backend.store.tasks.all())
         said, form = await planned(home, do="drain", node="host1")
-        assert said == f"Drain host1: {here} task{' moves' if here == 1 else 's move'}"
+        assert said == f"Drain host1: {here} moved"
         assert await done(home, form) == "nodes"
         assert (await home.get("/nodes/host1"))["Spec"]["Availability"] == "drain"
         assert {t.node_id for t in home.backend.store.tasks.all() if t.ready} == {"0" * 25}
         said, form = await planned(home, do="drain", node="host2")
-        assert said == "Drain host2: 0 tasks move, 3 cannot be rescheduled"
+        assert said == "Drain host2: 3 stopped without a replacement"
         said, form = await planned(home, do="activate", node="host1")
         await done(home, form)
         said, form = await planned(home, do="rebalance")
         assert said == "Rebalance: 1 of 3 tasks would move"
-        status, text, _ = await asyncio.to_thread(send, home, "POST", DO, **{**form, "moves": "others"})
+        status, text, _ = await asyncio.to_thread(send, home, "POST", DO, **{**form, "fingerprint": "others"})
         assert status == 409
         assert "Nothing was changed: the plan is out of date" in text
         await done(home, form)

@@ -152,7 +152,7 @@ def test_form_without_a_preview_or_from_another_site_is_refused(shop):  # noqa: 
     async def story(s):
         await deploy_builds(s)
         status, text, _ = await asyncio.to_thread(send, s.home, "POST", DO, **ROLLBACK)
-        assert (status, "preview the rollback first" in text) == (400, True)
+        assert (status, "preview the action first" in text) == (400, True)
         _, form = await planned(s.home, **ROLLBACK)
         assert await asyncio.to_thread(post_from_another_site, s, form) == 403
         assert list_images(s)["web"] == BUILDS[1]

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import DRY_RUN, ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._numbered_contents import list_needing_stacks
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     Key,
@@ -119,7 +119,7 @@ class Pruner:
 
     def _remove(self, undeclared: SwarmObject) -> str:
         """Return why the swarm refuses to remove an object, or "" on success."""
-        if self._client.check_mode:
+        if self._client.check_mode and undeclared.kind != "service":  # its users would be gone by then
             return ""
         path = f"/{undeclared.kind}s/{undeclared.id}"
         if undeclared.kind == "service":
@@ -127,7 +127,7 @@ class Pruner:
         if undeclared.kind == "login":
             path = "/swarm-agent/logins/" + quote(undeclared.name, safe="")
         try:
-            self._client.call("DELETE", path)
+            self._client.call("DELETE", DRY_RUN + path if self._client.check_mode else path)
         except ApiError as error:
             if error.status in (400, 403, 409):
                 return str(error)

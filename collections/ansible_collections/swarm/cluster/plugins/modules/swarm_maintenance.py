@@ -387,8 +387,7 @@ class MaintenanceModule:
             spec = edit(current["Spec"])
             if spec != current["Spec"]:
                 self.result["changed"] = True
-                if not self.module.check_mode:
-                    self.client.call("POST", f"{path}/update", {"version": current["Version"]["Index"]}, spec)
+                self.client.change("POST", f"{path}/update", {"version": current["Version"]["Index"]}, spec)
 
         _client.undisturbed(attempt)
 

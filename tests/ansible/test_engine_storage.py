@@ -14,7 +14,7 @@ STORE = {"features": {"containerd-snapshotter": True}}
 NFTABLES = {"firewall-backend": "nftables"}
 
 
-def build_templar(engine, applied, stated):
+def build_templar(engine, applied, stated, edited=None):
     loader, variables = DataLoader(), {}
     for folder in ("defaults", "vars"):
         path = COLLECTION / "roles/swarm_engine" / folder / "main.yml"
@@ -25,7 +25,7 @@ def build_templar(engine, applied, stated):
         "pools": [],
         "pools_lost": False,
     }
-    host = {"engine": usual | engine, "daemon_json": {"settings": applied}}
+    host = {"engine": usual | engine, "daemon_json": {"settings": applied if edited is None else edited}}
     variables |= {"swarm_engine_settings": stated, "ansible_facts": {"cluster_host": host}}
     return create_templar(variables, "swarm_engine_plan")
 
@@ -36,7 +36,8 @@ def build_templar(engine, applied, stated):
         (FRESH_29, {}, {"storage-driver": "overlay2"}, ["storage-driver"]),
         (FRESH_29, {}, {"storage-driver": "overlayfs"}, []),
         (FRESH_29, {}, {"features": {"containerd-snapshotter": False}}, ["features.containerd-snapshotter"]),
-        (FRESH_29, STORE, {"features": {"cdi": True}}, []),
+        (FRESH_29, STORE, {"features": {"cdi": True}}, ["features.containerd-snapshotter"]),
+        (FRESH_29, {}, {"features": {"cdi": True}}, []),
         ({**FRESH_29, "version": "28.5.2"}, STORE, {"features": {}}, ["features.containerd-snapshotter"]),
         (CLASSIC, {}, {"storage-driver": "overlay2", "data-root": "/var/lib/docker"}, []),
         (CLASSIC, {}, {"storage-driver": "btrfs"}, ["storage-driver"]),
@@ -49,6 +50,21 @@ def build_templar(engine, applied, stated):
 )
 def test_switch_of_storage_is_recognised(engine, applied, stated, switching):
     templar = build_templar(engine, applied, stated)
+    assert templar.evaluate_expression(trust_as_template("swarm_engine_plan.switching")) == switching
+
+
+@pytest.mark.parametrize(
+    ("engine", "removed", "kept", "switching"),
+    [
+        (FRESH_29, STORE, {}, ["features.containerd-snapshotter"]),
+        (FRESH_29, {"storage-driver": "overlayfs"}, {}, ["storage-driver"]),
+        (FRESH_29, {"storage-driver": "overlayfs"}, STORE, []),
+        (CLASSIC, {"storage-driver": "overlay2"}, {}, []),
+        ({**CLASSIC, "driver": "vfs"}, {"storage-driver": "vfs"}, {}, ["storage-driver"]),
+    ],
+)
+def test_switch_by_a_setting_removed_from_the_file_is_recognised(engine, removed, kept, switching):
+    templar = build_templar(engine, removed | kept, {}, edited=kept)
     assert templar.evaluate_expression(trust_as_template("swarm_engine_plan.switching")) == switching
 
 

@@ -149,13 +149,19 @@ def _list_switching(engine: Json, stored: Json, after: Json) -> list[str]:
     """Return the settings with which the engine would restart on other storage."""
     applied, major = engine["taken_up"]["settings"], _parse_major(engine)
     before = stored if applied is None else applied
-    # From Engine 29 on, the store stays without its setting, but a classic storage driver turns it off.
-    is_removed = (before.get("features") or {}).get(SNAPSHOTTER) is True and major < 29
-    store = (after.get("features") or {}).get(SNAPSHOTTER, engine["containerd_store"] and not is_removed)
+    # Without a setting, even Engine 29 returns to any classic storage driver that the host has once used.
+    was_stated = (before.get("features") or {}).get(SNAPSHOTTER) is True
+    stated = (after.get("features") or {}).get(SNAPSHOTTER)
+    store = engine["containerd_store"] and not was_stated if stated is None else stated
+    if engine["containerd_store"]:
+        is_driver_found = stated is True and engine["driver"] == "overlayfs"
+    else:
+        is_driver_found = engine["driver"] != "vfs"  # the only one that the engine does not look for
+    is_driver_lost = before.get("storage-driver") and not after.get("storage-driver") and not is_driver_found
     is_moved = after.get("data-root", "") != before.get("data-root", "")
     switches = {
         f"features.{SNAPSHOTTER}": major >= 24 and store != engine["containerd_store"],
-        "storage-driver": after.get("storage-driver", "") not in ("", engine["driver"]),
+        "storage-driver": after.get("storage-driver", "") not in ("", engine["driver"]) or is_driver_lost,
         "data-root": (is_moved and after.get("data-root", DEFAULT_ROOT) != engine["root"])
         or (applied is None and engine["root_pending"]),
         "userns-remap": after.get("userns-remap", "") != before.get("userns-remap", ""),

@@ -106,13 +106,12 @@ def print_fields(change: Json, *, show_values: bool) -> None:
         path, before, after = field["Path"], field["Before"], field["After"]
         if hidden_values.is_environment(path):
             lines = format_variables(path, before or [], after or [], show_values=show_values)
-            lines = list(map(escape_controls, lines))
         else:
             if not show_values:
                 before, after = hidden_values.hide_change(path, before, after)
             lines = [f"{path}: {_shown(before)} -> {_shown(after)}"]
         for line in lines:
-            print(wrap(f"  {line}", "  "))
+            print(wrap(f"  {escape_controls(line)}", "  "))  # a value's line break would forge another change
 
 
 def _shown(value: Any) -> str:

@@ -95,8 +95,8 @@ def measure_width(stream: TextIO) -> int:
     return 80
 
 
-class _TerminalStream:
-    """Escapes the control characters of all text for a terminal, and wraps it if ``wraps``.
+class _EscapingStream:
+    """Escapes the control characters of all text, and wraps it if ``wraps``.
 
     ``buffer``, rich and ``draw`` bypass it, so their callers must clean users' text themselves.
     """
@@ -122,15 +122,26 @@ class _TerminalStream:
 
 @contextlib.contextmanager
 def guard_terminal() -> Iterator[None]:
-    """Within the block, printed text cannot control a terminal, and messages wrap. Pipes get it as it is."""
+    """Within the block, printed text cannot control a terminal, and messages on one wrap.
+
+    Pipes are guarded too, because a pager, ``grep`` or a CI log passes the text on to a terminal.
+    """
     with contextlib.ExitStack() as stack:
-        if sys.stdout is not None and sys.stdout.isatty():
-            output = cast("TextIO", _TerminalStream(sys.stdout, wraps=False))
+        if sys.stdout is not None:
+            output = cast("TextIO", _EscapingStream(sys.stdout, wraps=False))
             stack.enter_context(contextlib.redirect_stdout(output))
-        if sys.stderr is not None and sys.stderr.isatty():
-            errors = cast("TextIO", _TerminalStream(sys.stderr, wraps=True))
+        if sys.stderr is not None:
+            errors = cast("TextIO", _EscapingStream(sys.stderr, wraps=sys.stderr.isatty()))
             stack.enter_context(contextlib.redirect_stderr(errors))
         yield
+
+
+def print_document(text: str) -> None:
+    """Print the contents of a file, which must stay exact unless they go to a terminal."""
+    if sys.stdout.isatty():
+        print(text, end="")
+    else:
+        draw(sys.stdout, text)
 
 
 def draw(stream: TextIO, text: str) -> None:

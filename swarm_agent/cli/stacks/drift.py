@@ -7,7 +7,7 @@ import argparse
 from swarm_agent.cli.client import Failed, call, fetch
 from swarm_agent.cli.stacks.changes import print_details
 from swarm_agent.cli.stacks.paths import to_stack_path
-from swarm_agent.cli.terminal import is_terminal
+from swarm_agent.cli.terminal import is_terminal, print_document
 
 
 def diff(path: str, arguments: argparse.Namespace) -> None:
@@ -27,4 +27,4 @@ def diff(path: str, arguments: argparse.Namespace) -> None:
 
 def export(path: str, arguments: argparse.Namespace) -> None:
     """Write a stack as it runs as a Compose file, which names its secrets and configs."""
-    print(fetch(path, f"{to_stack_path(arguments.stack)}/compose"), end="")
+    print_document(fetch(path, f"{to_stack_path(arguments.stack)}/compose"))

@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 from swarm_agent import cli
 from swarm_agent.cli import watching
@@ -199,3 +200,15 @@ def test_short_name_of_a_service_outside_the_project_gets_a_warning(project):
     project.succeed(DEPLOY)
     assert "not part of" not in project.succeed("stop -d web").err + project.succeed("why shop_web").err
     assert (resolve("run"), resolve("cp")) == ("web.1", "shop_web.1")
+
+
+def test_label_stays_one_line_of_text_in_a_pipe_and_exact_in_an_export(project):
+    project.up({"web": WEB})
+    service, value = project.call("GET", "/services/shop_web"), "a\x1b[8m\nb"
+    service["Spec"]["Labels"] |= {"note": value, "bidi": "\u202e"}
+    project.call("POST", f"/services/shop_web/update?version={service['Version']['Index']}", service["Spec"])
+    for line in ("stack diff", f"{PLAN} -v"):
+        assert r"a\x1b[8m\nb" in project.run(line).out
+    assert json.dumps(value) in project.succeed(f"{PLAN} --json").out
+    labels = yaml.safe_load(project.succeed("stack export").out)["services"]["web"]["deploy"]["labels"]
+    assert (labels["note"], labels["bidi"]) == (value, "\u202e")

@@ -90,7 +90,7 @@ def test_printed_text_cannot_control_a_terminal(capsys, monkeypatch, is_terminal
     with terminal.guard_terminal():
         for stream in (sys.stdout, sys.stderr):
             print(text, end="", file=stream)
-    assert set(capsys.readouterr()) == {escaped if is_terminal else text}
+    assert set(capsys.readouterr()) == {escaped}
 
 
 def test_own_drawing_is_not_escaped(capsys, monkeypatch):

@@ -22,9 +22,9 @@ from swarm_agent.cli.projects.stack_name import find_declared_name, find_project
 from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.notes import ProjectNote, print_or_hold
 from swarm_agent.cli.stacks.project_files import read_mounts
-from swarm_agent.cli.terminal import confirm, escape_controls, plain
+from swarm_agent.cli.stacks.second_stack import confirm_second_stack
+from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.core.system.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from swarm_agent.stacks.compose.budget import ExpansionBudget, ProjectTooLarge
@@ -74,7 +74,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             "those files are readable and that one has x-swarm-defaults, or pass -c"
         )
     _check_name(answer["Name"], arguments)
-    confirm_second_stack(path, arguments, answer)
+    confirm_second_stack(path, arguments, answer, body["Contents"])
     of_used, of_unused = _split_by_use(surprises, body, env_files)
     given = zip_longest(
         *(answer.get(key, ()) for key in ("Notes", "NoteServices", "NoteMounts")), fillvalue=()
@@ -277,35 +277,3 @@ def _format_remarks(text: str) -> str:
     """
     text = re.sub(r"(?m)^/[^\n]*?:\d+:", lambda position: _relative(position[0]), text)
     return "\n".join(map(escape_controls, text.split("\n")))
-
-
-def confirm_second_stack(path: str, arguments: argparse.Namespace, project: Json) -> None:
-    """Warn, and ask on a terminal, if a new stack is named like one of its services. Raises Failed.
-
-    Catches ``swarmctl deploy web``, with which a user of Compose means a service and not a new stack.
-    """
-    name = arguments.stack
-    services = {one["Name"] for one in project["Spec"].get("Services") or ()}
-    if not name or f"{name}_{name}" not in services or not (first := _find_first_stack(path, name)):
-        return
-    warning = (
-        f"warning: {name} is a service, but the argument names a stack. This makes a second stack, "
-        f"{name}, with all services and new volumes. To update the service in stack {first}, run "
-        f"swarmctl deploy {first} --only {name}"
-    )
-    print(plain(warning), file=sys.stderr)
-    asks = arguments.verb == "deploy" and not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty()
-    if asks and not confirm(f"create the stack {name}? [y/N] "):
-        raise Failed("nothing was changed")
-
-
-def _find_first_stack(path: str, name: str) -> str:
-    """Return the stack that the user has probably meant; "" if there is none, or stack ``name`` exists."""
-    stacks = [one["Name"] for one in call(path, "GET", "/swarm-agent/stacks")]
-    if name in stacks:
-        return ""
-    if own := find_stack():
-        return "" if own == name else own
-    specs = (one["Spec"] for one in (call(path, "GET", "/services") if stacks else ()))
-    owners = ((spec["Name"], (spec.get("Labels") or {}).get(STACK_LABEL, "")) for spec in specs)
-    return min((stack for service, stack in owners if service == f"{stack}_{name}"), default="")

@@ -335,12 +335,16 @@ def test_inventory_starts_a_stopped_stack(project):
 
 
 def test_stack_named_like_a_service_needs_consent(project):
-    project.up({"web": web(1)})
-    line = "stack deploy --resolve-image never -d web"
-    assert project.run(line, answer="n\n").code == 2
+    tools = {name: {**web(1), "profiles": [profile]} for name, profile in (("a", "dev"), ("b", "debug"))}
+    project.up({"web": web(1), "worker": web(1), **tools})
+    line = "stack deploy --resolve-image never -d"
+    assert project.run(f"{line} web", answer="n\n").code == 2
+    for words in ("web", "shop_web", "a", "--only web worker", "-y --only web worker", "--profile dev debug"):
+        assert project.run(f"{line} {words}").code == 2, words
     assert [one["Name"] for one in json.loads(project.succeed("stack ls --json").out)] == ["shop"]
-    assert "makes a second stack" in project.succeed(f"{line} --strict").err
-    assert "second stack" not in project.succeed(line).err
+    project.succeed(f"{line} --profile dev dev")
+    assert "makes a second stack" in project.succeed(f"{line} web --strict --yes").err
+    assert "second stack" not in project.succeed(f"{line} web").err
 
 
 def test_modules_stop_start_restart_and_scale(project):

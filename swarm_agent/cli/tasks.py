@@ -326,7 +326,8 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Iterator[Output]:
         framed = response.getheader("Content-Type") == MULTIPLEXED
         notes.read_header(response)
-        for batch in _read_frames(response) if framed else _read_lines(response):
+        gaps_of = "" if arguments.follow else subject
+        for batch in _read_frames(response) if framed else _fail_after_gap(_read_lines(response), gaps_of):
             yield format_lines(batch, cursor)
 
     def format_lines(batch: Batch, cursor: LogCursor) -> Output:
@@ -349,6 +350,20 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
 
     for output in read_log(path, f"/{subject}/logs", options, read):
         _print_lines(output, on_terminal)
+
+
+def _fail_after_gap(batches: Iterator[Batch], subject: str) -> Iterator[Batch]:
+    """Raise Failed at the end of a log that lacks lines, which the manager can report only in a frame.
+
+    ``subject``: the log's path, or "" to accept gaps. A removed node's lines are no part of a service's log.
+    """
+    accepted = () if subject.startswith("tasks/") else (b"it was removed from the swarm\n",)
+    has_gap = False
+    for batch in batches:
+        yield batch
+        has_gap |= any(_GAP_WARNING in line and not line.endswith(accepted) for _, line in batch)
+    if has_gap and subject:
+        raise Failed("the log is incomplete")
 
 
 def _print_lines(output: Output, on_terminal: dict[int, bool]) -> None:

@@ -1,6 +1,7 @@
 """The manager's warning about missing lines is not shown as a task's output, nor a prefix inside a line."""
 
 import argparse
+import contextlib
 import sys
 from types import SimpleNamespace
 
@@ -32,10 +33,20 @@ def test_pieces_of_a_long_line_have_one_prefix(monkeypatch, capsys):
     assert capsys.readouterr().err == "a | one two\na | cut\nb | other\na | rest\n"
 
 
-def show_log(monkeypatch, pieces, *, is_terminal):
+@pytest.mark.parametrize(
+    ("trouble", "fails"), [("it is down", True), ("it was removed from the swarm", False)]
+)
+def test_incomplete_log_without_frames_fails(monkeypatch, capsys, trouble, fails):
+    pieces = [f"a {GAP} are missing from node n: {trouble}\n".encode(), b"b later\n"]
+    with pytest.raises(tasks.Failed) if fails else contextlib.nullcontext():
+        show_log(monkeypatch, pieces, is_terminal=False, framed=False)
+    assert capsys.readouterr().out.endswith("b | later\n")
+
+
+def show_log(monkeypatch, pieces, *, is_terminal, framed=True):
     """Each piece begins with its task's name."""
-    chunks = iter([*(tasks.HEAD.pack(2, len(piece)) + piece for piece in pieces), b""])
-    headers = {"Content-Type": tasks.MULTIPLEXED}
+    chunks = iter([*(tasks.HEAD.pack(2, len(piece)) * framed + piece for piece in pieces), b""])
+    headers = {"Content-Type": tasks.MULTIPLEXED} if framed else {}
     response = SimpleNamespace(getheader=headers.get, read1=lambda _: next(chunks))
     monkeypatch.setattr(tasks, "read_log", lambda path, target, options, read: read(response, None))
     monkeypatch.setattr(tasks._Origins, "find_subject", lambda *_: "services/web")

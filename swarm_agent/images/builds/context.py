@@ -32,6 +32,7 @@ class _Rule(NamedTuple):
     leading: list[re.Pattern[str]]
     is_unbounded: bool
     is_exception: bool
+    text: str
 
     def may_match_below(self, path: str) -> bool:
         names = path.split("/")
@@ -57,9 +58,17 @@ def list_context(context: Path, dockerfile: Path | None) -> dict[str, os.stat_re
     return _list_entries(context, dockerfile, math.inf)
 
 
-def list_top_level(context: Path, dockerfile: Path | None) -> list[str]:
-    """Return the names directly in the context that Docker may send. Raises OSError."""
-    return list(_list_entries(context, dockerfile, 0))
+def find_ignore_file(context: Path, dockerfile: Path | None) -> Path:
+    """Return the file of rules that BuildKit reads, which may not exist."""
+    own = dockerfile and dockerfile.with_name(f"{dockerfile.name}.dockerignore")
+    return own if own and own.exists() else context / ".dockerignore"
+
+
+def find_last_pattern(ignore_file: Path, name: str) -> str:
+    """Return the last pattern that matches a path or one of its folders, with its ``!``; "" without one."""
+    paths = [f"{name[: found.end()]}/" for found in re.finditer("[^/]+", name)]
+    rules = (rule for rule in reversed(_read_rules(ignore_file)) if any(map(rule.pattern.fullmatch, paths)))
+    return next((f"{'!' * rule.is_exception}{rule.text}" for rule in rules), "")
 
 
 def _list_entries(context: Path, dockerfile: Path | None, limit: float) -> dict[str, os.stat_result]:
@@ -103,7 +112,7 @@ def _compile(segments: list[str], *, is_exception: bool) -> _Rule:
     pattern = translate_path([*segments, "*"] if segments[-1] == "**" else segments)
     count = segments.index("**") if "**" in segments else len(segments)
     leading = [re.compile(translate_segment(segment)) for segment in segments[:count]]
-    return _Rule(re.compile(pattern), leading, "**" in segments, is_exception)
+    return _Rule(re.compile(pattern), leading, "**" in segments, is_exception, "/".join(segments))
 
 
 def _walk(context: Path, rules: Sequence[_Rule], limit: float) -> Iterator[tuple[str, os.stat_result]]:

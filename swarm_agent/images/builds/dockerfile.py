@@ -1,4 +1,4 @@
-"""Finds the images that a Dockerfile starts from. Pure.
+"""Finds the images that a Dockerfile starts from, and the paths that it reads. Pure.
 
 The result of ``find_origin`` is only a hint, because every layer is verified by its digest. A Dockerfile that
 it misreads costs an upload, and never changes an image. ``list_used_images`` gives up when in doubt.
@@ -6,6 +6,8 @@ it misreads costs an upload, and never changes an image. ``list_used_images`` gi
 
 from __future__ import annotations
 
+import contextlib
+import json
 import re
 import shlex
 from collections.abc import Iterator, Mapping
@@ -21,6 +23,7 @@ _MAX_NESTING = 4
 _FROM_LINE = re.compile(r"^[^\S\n]*FROM\s", re.IGNORECASE | re.MULTILINE)
 _FROM_FLAG = re.compile(r"""(?:--|[=,"'])from=["']?([^\s,"']*)""", re.IGNORECASE)
 _OTHER_SYNTAX = re.compile(r"(?im)^[^\S\n]*#\s*syntax\s*=(?!\s*(docker\.io/)?docker/dockerfile\b)")
+_FLAGS = re.compile(r"(?:--\S+\s+)+")
 _REMOTE = re.compile(r"://|@|\$")
 
 
@@ -69,6 +72,30 @@ def list_used_images(text: str, arguments: Mapping[str, str], platform: str) -> 
             images += (one for one in _FROM_FLAG.findall(rest) if one.lower() not in stages)
     is_understood = count == len(_FROM_LINE.findall(text)) and not _OTHER_SYNTAX.search(text)
     return tuple(sorted(set(images))) if is_understood and all(map(parse_image, images)) else None
+
+
+def list_sources(text: str, context: str = "") -> Iterator[str]:
+    """Yield the patterns that any stage copies or mounts from the main context, or from the named one."""
+    for verb, rest in _list_instructions(text):
+        flags = _FLAGS.match(rest)
+        options, rest = (_split(flags[0]), rest[flags.end() :]) if flags else ([], rest)  # noqa: PLW2901
+        if verb in ("COPY", "ADD"):
+            origin = next((one[len("--from=") :] for one in options if one.startswith("--from=")), "")
+            yield from _split_operands(rest)[:-1] if origin == context else ()
+        elif verb == "FROM" and context and _split(rest)[:1] == [context]:
+            yield "."
+        elif verb == "RUN":
+            for mount in (one[len("--mount=") :] for one in options if one.startswith("--mount=")):
+                fields = dict(one.partition("=")[::2] for one in mount.split(","))
+                if fields.get("type", "bind") == "bind" and fields.get("from", "") == context:
+                    yield fields.get("source") or fields.get("src") or "."
+
+
+def _split_operands(text: str) -> list[str]:
+    with contextlib.suppress(ValueError, RecursionError):
+        if isinstance(words := json.loads(text), list):
+            return list(map(str, words))
+    return _split(text)
 
 
 def _predefine(platform: str) -> dict[str, str]:

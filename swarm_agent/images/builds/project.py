@@ -33,7 +33,7 @@ from swarm_agent.images.builds.inputs import BuildSources, InputReader, combine_
 from swarm_agent.images.builds.manifests import summarise_config, summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
 from swarm_agent.images.builds.own_files import OwnFiles
-from swarm_agent.images.builds.staging import describe_variables, stage_contexts
+from swarm_agent.images.builds.staging import stage_contexts
 from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
 from swarm_agent.images.builds.upload import Uploader, UploadProgress
 
@@ -170,8 +170,6 @@ class ProjectBuilder:
                 self._progress.note(f"warning: {service} is built without {names}")
 
             self._progress.note(f"building {service} for {platform}")
-            if warning := describe_variables(build["Options"]):
-                self._progress.note(f"warning: {warning}")
             tag = f"{repository}:build-{secrets.token_hex(8)}"
             lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
             with stage_contexts(build["Options"], self._own, report) as options:

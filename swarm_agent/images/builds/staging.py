@@ -1,4 +1,4 @@
-"""Keeps the files that give access to a swarm out of a build.
+"""Keeps the files that give access to a swarm, and files of variables, out of a build.
 
 Only BuildKit takes exclusions from outside a context, and the user's ``.dockerignore`` is not ours to change.
 A context with such files is therefore built from a temporary copy without them. Any other is built in place.
@@ -15,9 +15,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.images.builds.context import list_context, list_top_level
+from swarm_agent.images.builds.context import list_context
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.own_files import OwnFiles
+from swarm_agent.images.builds.variable_files import ContextUse, has_variables, select_omitted
 
 
 @contextlib.contextmanager
@@ -34,21 +35,18 @@ def stage_contexts(options: Json, own: OwnFiles, report: Callable[[str], None]) 
                 Path(folder).chmod(0o700)
 
 
-def describe_variables(options: Json) -> str:
-    """Warn of a ``.env`` in the context; "" without one. It is not omitted, because some builds read it."""
-    context = Path(options["Context"])
-    with contextlib.suppress(OSError):  # the build reports it
-        if (context / ".env").is_file() and ".env" in list_top_level(context, _find_dockerfile(options)):
-            return (
-                f"{context / '.env'} may hold secrets, and `COPY . .` would put it into the image: list it "
-                "in .dockerignore"
-            )
-    return ""
-
-
 def _find_dockerfile(options: Json) -> Path | None:
     name = options.get("Dockerfile") or "Dockerfile"
     return None if options.get("DockerfileInline") else Path(options["Context"], name)
+
+
+def _read_dockerfile(options: Json, file: Path | None) -> str:
+    if file is None:
+        return str(options["DockerfileInline"])
+    with contextlib.suppress(OSError):  # the build reports it
+        if file.is_file():  # reading a pipe would empty it
+            return file.read_text("utf-8-sig", "replace")
+    return ""
 
 
 def _choose_scratch(context: str) -> str | None:
@@ -63,13 +61,14 @@ def _choose_scratch(context: str) -> str | None:
 def _stage_options(options: Json, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Json:
     staged, context = dict(options), Path(options["Context"])
     file = _find_dockerfile(options)
+    text = _read_dockerfile(options, file)
     try:
-        if copy := _stage(context, file, scratch / "main", own, report):
+        if copy := _stage(ContextUse(context, file, text), scratch / "main", own, report):
             staged["Context"] = str(copy)
             if file and file.exists():
                 staged["Dockerfile"] = str(_copy_dockerfile(context, copy, file))
         for number, (name, source) in enumerate((options.get("AdditionalContexts") or {}).items()):
-            if copy := _stage(Path(source), None, scratch / str(number), own, report):
+            if copy := _stage(ContextUse(Path(source), None, text, name), scratch / str(number), own, report):
                 staged["AdditionalContexts"] = {**staged["AdditionalContexts"], name: str(copy)}
     except OSError as err:
         raise ImageError(f"cannot prepare the build of {context}: {err}") from err
@@ -88,13 +87,16 @@ def _copy_dockerfile(context: Path, copy: Path, file: Path) -> Path:
     return copy / file.relative_to(context)
 
 
-def _stage(
-    context: Path, dockerfile: Path | None, scratch: Path, own: OwnFiles, report: Callable[[str], None]
-) -> Path | None:
+def _stage(use: ContextUse, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Path | None:
     """Return the copy, or None if the context needs none or is not a local directory."""
+    context = use.context
     if not context.is_dir():
         return None
-    kept, omitted = _classify_entries(context, dockerfile, own)
+    kept, omitted = _classify_entries(context, use.dockerfile, own)
+    variables = [name for name, mode in kept.items() if stat.S_ISREG(mode) and has_variables(context, name)]
+    for name in select_omitted(use, variables) if variables else ():
+        omitted[name] = "variables"
+        del kept[name]
     if not omitted:
         return None
     for name, mode in list(kept.items()):

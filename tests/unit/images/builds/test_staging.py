@@ -9,9 +9,10 @@ from swarm_agent.cli.identities.context_file import _pack
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.manager import backup
 from swarm_agent.core.objects.backup_key import shown
-from swarm_agent.images.builds.context import compute_context_digest
+from swarm_agent.images.builds.context import compute_context_digest, list_context
+from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.own_files import OwnFiles
-from swarm_agent.images.builds.staging import describe_variables, stage_contexts
+from swarm_agent.images.builds.staging import stage_contexts
 
 HEAD = backup.BackupHeader(
     version=1, cluster_id="a" * 25, created=0, index=1, feature_level=1, release="", salt=b"s" * 16
@@ -119,9 +120,74 @@ def test_digest_covers_the_end_of_a_large_file(tmp_path):
     assert len(digests) == 2
 
 
+def stage_variables(folder, instructions, name=".env", ignored="", content="KEY=hush"):
+    """Return what the build does with a file of variables."""
+    files = {"Dockerfile": f"FROM scratch\n{instructions}\n", ".dockerignore": ignored, name: content}
+    own, notes = write(folder, {path: text.encode() for path, text in files.items()}), []
+    try:
+        with stage_contexts({"Context": str(folder)}, own, notes.append) as staged:
+            is_sent = name in list_context(Path(staged["Context"]), None)
+    except ImageError as err:
+        return "refused" if f"!{name}" in str(err) and "hush" not in str(err) else err
+    return "sent" if is_sent else "omitted" if notes == [f"{folder / name} (variables)"] else "ignored"
+
+
 @pytest.mark.parametrize(
-    ("files", "warns"), [({}, False), ({".env": b""}, True), ({".env": b"", ".dockerignore": b"*env"}, False)]
+    ("instructions", "name", "result"),
+    [
+        *((line, ".env", "refused") for line in ("COPY . .", "add --chown=1:1 ./ /a", "COPY a \\\n * /a/")),
+        *((line, ".env", "refused") for line in ('COPY ["/", "/a"]', "COPY .env* ./", "COPY $SOURCE /a")),
+        ("RUN --mount=type=cache,target=/c --mount=target=/src make", ".env", "refused"),
+        *(("COPY app /app", f"app/{name}", "refused") for name in (".env", ".env.local", "deep/db.env")),
+        *(
+            (line, ".env", "omitted")
+            for line in ("COPY app.py *.txt .", "COPY --from=build . .", "# COPY . .")
+        ),
+        (
+            "RUN --mount=type=bind,source=go.sum,target=go.sum --mount=type=secret,id=a make",
+            ".env",
+            "omitted",
+        ),
+        ("COPY ./.env .\nCOPY . .", ".env", "sent"),
+        *(
+            ("COPY . .", name, "sent")
+            for name in (".env.example", "node_modules/a/.env", ".envrc", ".env/a.cfg")
+        ),
+    ],
 )
-def test_variables_in_a_context_cause_a_warning(tmp_path, files, warns):
-    write(tmp_path, files)
-    assert ("list it in .dockerignore" in describe_variables({"Context": str(tmp_path)})) == warns
+def test_variables_reach_only_a_build_that_names_them(tmp_path, instructions, name, result):
+    assert stage_variables(tmp_path, instructions, name) == result
+
+
+@pytest.mark.parametrize(
+    ("ignored", "result"),
+    [
+        ("**/.env", "ignored"),
+        ("!app/.env", "sent"),
+        ("!**/.env*", "sent"),
+        (".env", "refused"),
+        ("*\n!app", "refused"),
+    ],
+)
+def test_dockerignore_declares_the_wish(tmp_path, ignored, result):
+    assert stage_variables(tmp_path, "COPY . .", "app/.env", ignored) == result
+
+
+def test_file_without_values_needs_no_declaration(tmp_path):
+    assert stage_variables(tmp_path, "COPY . .", content="# KEY=a\nKEY=\n") == "sent"
+
+
+@pytest.mark.parametrize(("own", "shared", "result"), [(".env", "", "omitted"), ("", ".env", "refused")])
+def test_dockerfiles_own_rules_decide(tmp_path, own, shared, result):
+    (tmp_path / "Dockerfile.dockerignore").write_text(own)
+    assert stage_variables(tmp_path, "COPY . .", ignored=shared) == result
+
+
+def test_additional_context_is_checked_too(tmp_path):
+    own = write(tmp_path, {"app/a": b"", "lib/.env": b"KEY=hush"})
+    options = {"Context": str(tmp_path / "app"), "AdditionalContexts": {"lib": str(tmp_path / "lib")}}
+    with stage_contexts(options | {"DockerfileInline": "COPY . ."}, own, lambda _names: None) as staged:
+        assert not list_files(staged["AdditionalContexts"]["lib"])
+    options["DockerfileInline"] = "COPY --from=lib . ."
+    with pytest.raises(ImageError, match="lib"), stage_contexts(options, own, pytest.fail):
+        pass

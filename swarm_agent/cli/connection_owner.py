@@ -1,21 +1,50 @@
-"""Finds the user behind a TCP connection from this machine, through Linux's sock_diag."""
+"""Finds the user behind a TCP connection from this machine: with sock_diag on Linux, and else with lsof."""
 
 from __future__ import annotations
 
+import shutil
 import socket
 import struct
+import subprocess
 import sys
 
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _REQUEST = 4, 20, 1
 _LISTEN = 10
 _ALL_STATES, _ANY_COOKIE = 0xFFFFFFFF, b"\xff" * 8
 _TIMEOUT_S = 5
+_LSOF_PATH = "/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin"  # PATH often lacks the first
 # From nlmsghdr and inet_diag_msg: the message's type, and the socket's state, user and inode.
 _RESPONSE = struct.Struct("=4xH10x xB62xII")
 
 
 def find_owner(connection: socket.socket) -> int | None:
     """Return the user id of the other end of an IPv4 connection; None if the system does not reveal it."""
+    return _ask_kernel(connection) if sys.platform == "linux" else _ask_lsof(connection)
+
+
+def _ask_lsof(connection: socket.socket) -> int | None:
+    """On macOS, lsof lists only the caller's own processes, unless that is root."""
+    if not (program := shutil.which("lsof", path=_LSOF_PATH)):
+        return None
+    try:
+        (host, port), (own_host, own_port) = connection.getpeername(), connection.getsockname()
+        # No names, warnings or calls that may block; the fields are a process's user and each socket's ends.
+        command = [program, "-n", "-P", "-w", "-b", f"-iTCP:{port}", "-Fun"]
+        listed = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    user = None
+    for line in listed.stdout.decode(errors="replace").split("\n"):
+        if line.startswith(("p", "u")):
+            user = int(line[1:]) if line[0] == "u" and line[1:].isdecimal() else None
+        elif line == f"n{host}:{port}->{own_host}:{own_port}":
+            return user
+    return None
+
+
+def _ask_kernel(connection: socket.socket) -> int | None:
     if sys.platform != "linux":
         return None
     try:

@@ -49,15 +49,22 @@ def parse_ports(text: str) -> tuple[int, int]:
 
 def forward_ports(path: str, arguments: argparse.Namespace) -> None:
     """Forward connections until interrupted. A failed connection is reported, and ends nothing else."""
+    if arguments.address is None and not can_find_owners():
+        raise Failed(
+            "this system does not reveal which user makes a connection, so every user could reach "
+            f"{arguments.service}. To accept that, pass --address {_LOCALHOST}"
+        )
+
+    def serve(port: int, local: socket.socket) -> None:
+        if arguments.address is not None or admit_own_user(local):
+            forwarder.serve(port, local)
+
     with ServiceForwarder(path, arguments.service) as forwarder, contextlib.ExitStack() as stack:
         forwarder.prepare(arguments.ports[0][1])
         host = arguments.address or _LOCALHOST
         ports = {stack.enter_context(_listen(host, own)): to for own, to in arguments.ports}
-        checks_users = arguments.address is None and can_find_owners()
         if not host.is_loopback:
             print_warning(f"everyone who reaches this machine can connect to {arguments.service}")
-        elif arguments.address is None and not checks_users:
-            print_warning(f"every user of this machine can connect to {arguments.service}")
         for listener, port in ports.items():
             address = _format_address(*listener.getsockname()[:2])
             print(f"forwarding {address} to port {port} of {arguments.service}", flush=True)
@@ -65,10 +72,7 @@ def forward_ports(path: str, arguments: argparse.Namespace) -> None:
             for listener in select.select(list(ports), [], [])[0]:
                 with contextlib.suppress(BlockingIOError, ConnectionError):  # the client has left already
                     local = listener.accept()[0]
-                    if not checks_users or admit_own_user(local):
-                        threading.Thread(
-                            target=forwarder.serve, args=(ports[listener], local), daemon=True
-                        ).start()
+                    threading.Thread(target=serve, args=(ports[listener], local), daemon=True).start()
 
 
 def admit_own_user(local: socket.socket) -> bool:
@@ -171,7 +175,10 @@ class ServiceForwarder:
         def connect(task_id: str) -> Callable[[socket.socket], None]:
             if (carrier := self._open_carrier(task_id, port)) is None:
                 target = _locate(task_id, port)
-                return partial(_relay, *open_stream(self._path, target, None, failure="cannot connect"))
+                confirm = partial(_check, self._path, task_id, port)
+                return partial(
+                    _relay, *open_stream(self._path, target, None, failure="cannot connect"), confirm
+                )
             carry = (early.pop((carrier, task_id), None) or carrier.connect(task_id, port)).wait()
             self._last = carrier, task_id
             return carry
@@ -216,8 +223,13 @@ def _check(path: str, task_id: str, port: int) -> bool:
     return response.getheader(SUPPORT_HEADER) == PROTOCOL
 
 
-def _relay(remote: socket.socket, response: HTTPResponse, local: socket.socket) -> None:
-    """Each direction holds one chunk, so a slow reader slows the sender down."""
+def _relay(
+    remote: socket.socket, response: HTTPResponse, confirm: Callable[[], object], local: socket.socket
+) -> None:
+    """Carry a connection through a manager of 0.12. A slow reader slows the sender down.
+
+    Its stream has no end marker, so ``confirm`` raises Failed if the access or the manager has ended instead.
+    """
     local.setblocking(True)
     sending = threading.Thread(target=_send_input, args=(local, remote), daemon=True)
     sending.start()
@@ -225,6 +237,7 @@ def _relay(remote: socket.socket, response: HTTPResponse, local: socket.socket) 
         try:
             while data := response.fp.read1(CHUNK):
                 local.sendall(data)
+            confirm()
             reset_on_close(local, enabled=False)
         finally:
             disconnect(remote)
@@ -255,5 +268,5 @@ def register(commands: Any) -> None:
         "--address",
         type=ipaddress.ip_address,
         metavar="IP",
-        help="listen on this address, for all users (default: 127.0.0.1, on Linux only for you and root)",
+        help="listen on this address, for all users (default: 127.0.0.1, only for your user)",
     )

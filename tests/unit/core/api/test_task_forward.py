@@ -7,6 +7,7 @@ import errno
 import os
 import queue
 import select
+import shutil
 import socket
 import threading
 
@@ -20,7 +21,7 @@ from swarm_agent.core.http import multiplexing
 from swarm_agent.core.http.multiplexing import PROTOCOL, StreamFrame
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.errors import Unavailable
+from swarm_agent.core.objects.errors import PermissionDenied, Unavailable
 from swarm_agent.core.objects.labels.options import EXEC
 from swarm_agent.core.objects.stored.records import ContainerStatus, Task, TaskStatus
 from swarm_agent.core.system.sockets import TunnelSocket, reset_on_close
@@ -266,6 +267,24 @@ def test_manager_of_0_12_gets_a_request_for_each_connection(tmp_path, monkeypatc
     play_client(tmp_path, monkeypatch, client)
 
 
+def test_download_that_a_manager_of_0_12_revokes_ends_with_a_reset(tmp_path, monkeypatch, accepted):
+    def refuse(*_):
+        raise PermissionDenied("the identity was revoked")
+
+    def client(forwarder, upgraded):
+        with connect(forwarder) as sock, accepted.get(timeout=30)[0] as server:
+            server.sendall(b"half")
+            assert sock.recv(4) == b"half"
+            monkeypatch.setattr(task_forward, "authorize_task", refuse)
+            loop, connection = upgraded[0]
+            loop.call_soon_threadsafe(connection.writer.transport.abort)
+            with pytest.raises(ConnectionResetError):
+                sock.recv(1)
+
+    monkeypatch.setattr(task_forward, "SUPPORT_HEADER", "Other")
+    play_client(tmp_path, monkeypatch, client)
+
+
 def test_each_connection_goes_to_a_task_that_works_then(tmp_path, monkeypatch, servers, capsys):
     async def story(home):
         allow(home)
@@ -293,8 +312,9 @@ def test_first_connection_to_each_port_is_audited(tmp_path, monkeypatch, servers
     notes, note = [], task_forward.note
 
     async def record(backend, request, text):
-        await note(backend, request, text)
+        is_stored = await note(backend, request, text)
         notes.append(backend.store.did)
+        return is_stored
 
     async def story(home):
         allow(home)
@@ -333,7 +353,11 @@ def test_service_whose_last_task_is_on_a_lost_node_is_called_down(monkeypatch, d
     assert str(raised.value).startswith("db is down: see swarmctl why db") == is_down
 
 
-def test_owner_of_a_connection_is_known_until_it_closes():
+@pytest.mark.parametrize("platform", ["linux", "darwin"])
+def test_owner_of_a_connection_is_known_until_it_closes(monkeypatch, platform):
+    if platform == "darwin" and not shutil.which("lsof", path=connection_owner._LSOF_PATH):
+        pytest.skip("not applicable: this machine has no lsof")
+    monkeypatch.setattr(connection_owner, "sys", argparse.Namespace(platform=platform))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         client = socket.create_connection(listener.getsockname())
         with client, listener.accept()[0] as local:
@@ -341,6 +365,35 @@ def test_owner_of_a_connection_is_known_until_it_closes():
             assert connection_owner.find_owner(local) == os.geteuid()
             client.close()
             assert connection_owner.find_owner(local) is None
+
+
+@pytest.mark.parametrize(
+    ("script", "owner"),
+    [
+        ("printf 'p1\\nu501\\nf4\\nn{ours}\\np2\\nu502\\nf5\\nn{theirs}\\n'", 502),
+        ("printf 'p1\\nu501\\nf4\\nn{ours}\\n'", None),
+        ("printf 'p1\\nu501\\np2\\nf5\\nn{theirs}\\n'", None),
+        ("exit 1", None),
+        ("exec sleep 60", None),
+    ],
+    ids=["other user", "hidden process", "no user", "failure", "hang"],
+)
+def test_lsof_identifies_only_the_clients_end(tmp_path, monkeypatch, script, owner):
+    ours, theirs = "127.0.0.1:5432->127.0.0.1:50000", "127.0.0.1:50000->127.0.0.1:5432"
+    (tmp_path / "lsof").write_text(f"#!/bin/sh\n{script.format(ours=ours, theirs=theirs)}\n")
+    (tmp_path / "lsof").chmod(0o700)
+    monkeypatch.setattr(connection_owner, "_LSOF_PATH", str(tmp_path))
+    monkeypatch.setattr(connection_owner, "_TIMEOUT_S", 0.1 if "sleep" in script else 30)
+    local = argparse.Namespace(
+        getpeername=lambda: ("127.0.0.1", 50000), getsockname=lambda: ("127.0.0.1", 5432)
+    )
+    assert connection_owner._ask_lsof(local) == owner
+
+
+def test_system_that_reveals_no_users_needs_a_stated_address(monkeypatch):
+    monkeypatch.setattr(connection_owner, "find_owner", lambda _: None)
+    with pytest.raises(port_forward.Failed, match=r"--address 127\.0\.0\.1"):
+        port_forward.forward_ports("", argparse.Namespace(service="db", ports=[(0, 80)], address=None))
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,8 @@ def select_omitted(use: ContextUse, names: list[str]) -> list[str]:
     """Return those of the files of variables that the build does not get. Raises ImageError and OSError."""
     ignore_file = find_ignore_file(use.context, use.dockerfile)
     sources = [posixpath.normpath(f"/{one}").lstrip("/") for one in list_sources(use.text, use.name)]
-    omitted, refused = [], []
+    omitted: list[str] = []
+    refused: list[str] = []
     for name in names:
         pattern = find_last_pattern(ignore_file, name)
         if pattern and not pattern.startswith("!"):  # the classic builder reads only the context's own rules

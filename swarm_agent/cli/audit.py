@@ -38,7 +38,7 @@ def _told(change: dict[str, Any]) -> str:
         return f"created {what}"
     if "After" not in change:
         return f"removed {what}"
-    return f"changed {what}: {', '.join(change.get('Fields', ())) or 'nothing'}"
+    return f"{change.get('Action', 'changed')} {what}: {', '.join(change.get('Fields', ())) or 'nothing'}"
 
 
 def _count(text: str) -> int:

@@ -18,6 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from swarm_agent.core.config import AUDIT_FOLDER
+from swarm_agent.core.manager.audit_actions import name_action
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.spec.diff import changed_paths
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
@@ -68,7 +69,8 @@ _STAMPS: Final = frozenset(("version", "created_at", "updated_at", "spec_version
 
 
 class AuditedChange(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
-    """One object. ``before`` and ``after``: its versions; 0 if it did not exist. ``fields``: paths into its spec, and names of its other parts."""
+    """One object. ``before`` and ``after``: its versions; 0 if it did not exist. ``fields``: paths into its spec, and names of its other parts.
+    ``action``: see ``name_action``."""
 
     kind: str
     id: str
@@ -76,6 +78,7 @@ class AuditedChange(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=
     before: int = 0
     after: int = 0
     fields: tuple[str, ...] = ()
+    action: str = ""
 
 
 class AuditEntry(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
@@ -185,6 +188,7 @@ def _described(change: Change) -> AuditedChange:
         change.old.version if change.old is not None else 0,
         change.new.version if change.new is not None else 0,
         _fields(change.old, change.new) if change.old is not None and change.new is not None else (),
+        name_action(change.old, change.new),
     )
 
 

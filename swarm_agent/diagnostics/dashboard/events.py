@@ -63,7 +63,7 @@ def summarize_events(
     for entry in reversed(audit[-limit:]):
         for one in entry.changes:
             if one.kind != "node":
-                verb = "created" if not one.before else "updated" if one.after else "removed"
+                verb = "created" if not one.before else (one.action or "updated") if one.after else "removed"
                 subject = f"{one.kind} {one.id if one.kind == 'stack' else one.name}"
                 keyed.append(((entry.index, one.kind, verb), RecentEvent(entry.at, subject, verb)))
     merged: dict[object, RecentEvent] = {}

@@ -56,7 +56,8 @@ class LeaderContact:
             for m in voters
             if m.raft_id != settings.raft_id
         ]
-        return leaderless.say(others, settings.raft_port)
+        own = next(m for m in voters if m.raft_id == settings.raft_id)
+        return leaderless.say(self._get_name(own.node_id), others, settings.raft_port)
 
     def _get_name(self, node_id: str) -> str:
         node = self._replica.store.nodes.get(node_id)

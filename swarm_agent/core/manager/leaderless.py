@@ -18,17 +18,17 @@ class Other(NamedTuple):
     answers: bool  # a connection to its Raft port is open
 
 
-def say(others: Sequence[Other], port: int) -> str:
-    """``others``: the other voting managers; ``port``: the TCP port at which managers speak Raft."""
+def say(name: str, others: Sequence[Other], port: int) -> str:
+    """``name``: of this manager; ``others``: the other voting managers; ``port``: the TCP port at which managers speak Raft."""
     if not others:
         return (
-            "this manager is the only one, but has not become the leader. Read journalctl -u swarm-agent, "
+            f"manager {name} is the only one, but has not become the leader. Read journalctl -u swarm-agent, "
             "and check that its disk is writable, responsive and not full"
         )
     voters = len(others) + 1
     needed = voters // 2 + 1
     head = (
-        f"this manager cannot reach a leader: {needed} of {voters} managers must run and reach each other. "
+        f"manager {name} cannot reach a leader: {needed} of {voters} managers must run and reach each other. "
     )
     silent = [other for other in others if not other.answers]
     if not silent:
@@ -43,8 +43,8 @@ def say(others: Sequence[Other], port: int) -> str:
     text += ": check that swarm-agent runs there (systemctl status swarm-agent) and that no firewall blocks the port"
     if len(answering) + 1 < needed:
         text += (
-            ". Only if they are gone for good, run docker swarm init --force-new-cluster, which makes this "
-            "manager the only one. Changes that it has not received are lost. A manager that comes back "
+            f". Only if they are gone for good, run docker swarm init --force-new-cluster on {name}, which makes "
+            "it the only manager. Changes that it has not received are lost. A manager that comes back "
             "discards its log and becomes a manager again"
         )
     return text

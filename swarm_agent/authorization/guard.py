@@ -18,7 +18,7 @@ import msgspec
 
 from swarm_agent.access.api.route_classes import require
 from swarm_agent.access.api.scoped_backend import ScopedBackend
-from swarm_agent.access.identities.authentication import AccessRefused, authenticate
+from swarm_agent.access.identities.authentication import AccessRefused, AccessUnchecked, authenticate
 from swarm_agent.access.identities.request_limits import has_more_values
 from swarm_agent.access.identities.visibility import ReadScope
 from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
@@ -95,7 +95,9 @@ class RequestGuard:
         if path.startswith("/swarm-agent/dashboard/"):
             from swarm_agent.diagnostics.api.dashboard.serving import respond_with_error  # noqa: PLC0415
 
-            return await respond_with_error(request, str(err), err.http_status)
+            # A page stops asking after a 403.
+            status = 503 if isinstance(err, AccessUnchecked) else err.http_status
+            return await respond_with_error(request, str(err), status)
         return error_response(err)
 
 

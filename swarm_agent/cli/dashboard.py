@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import base64
 import contextlib
+import hashlib
 import hmac
+import html
 import http.client
 import os
 import re
@@ -21,6 +24,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from swarm_agent.cli.client import ApiConnection, Failed, ManagerPath, add_command
+from swarm_agent.cli.links.link import LinkRefused
 from swarm_agent.cli.manager_choice import ManagerChoice
 
 PAGES: Final = "/swarm-agent/dashboard"
@@ -36,7 +40,20 @@ _CLOSE: Final = ("Connection", "close")  # as nobody has read what was sent
 STREAM: Final = "text/event-stream"
 SILENCE_S: Final = 6.0  # managers send something every two seconds in a stream
 LINK_S: Final = 60.0  # for how long the link can be opened, once
-_PASSED_ON: Final = ("content-type", "content-length", "content-security-policy", "x-content-type-options", "referrer-policy", "cross-origin-opener-policy", "cross-origin-resource-policy", "cache-control", "location")  # fmt: skip
+_PASSED_ON: Final = ("content-type", "content-length", "content-security-policy", "x-content-type-options", "referrer-policy", "cross-origin-opener-policy", "cross-origin-resource-policy", "cache-control", "location", "refresh")  # fmt: skip
+RELOAD_S: Final = 3  # of a page for which no manager responds
+_STYLE: Final = (
+    "body { max-width: 44rem; margin: 3rem auto; padding: 0 1rem; font: 1rem/1.45 system-ui, sans-serif; }"
+    "h1 { font-size: 1.2rem; overflow-wrap: anywhere; }"
+)
+_PAGE: Final = (
+    '<!doctype html><html lang="en"><title>No connection - swarm-agent</title>'
+    '<meta name="viewport" content="width=device-width, initial-scale=1">'
+    '<meta name="color-scheme" content="light dark"><style>{style}</style>'
+    "<main><h1>{headline}</h1><p>{advice}</p></main></html>"
+)
+_STYLE_HASH: Final = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
+_POLICY: Final = f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; frame-ancestors 'none'"
 
 
 def dashboard(path: str, arguments: argparse.Namespace) -> None:
@@ -182,12 +199,16 @@ class Visit(BaseHTTPRequestHandler):
             path, answer = self._ask(form)
         except _FAILS as err:
             self._hang_up()
-            unknown = (
-                ""
-                if form is None
-                else ". The action may have taken effect anyway, so check the page before you try again"
-            )
-            self._say(502, f"The manager does not answer: {err}{unknown}")
+            unknown = "The action may have taken effect anyway, so check the page before you try again."
+            if isinstance(err, LinkRefused):  # repeated logins would get this machine banned
+                self._show(
+                    403, f"The manager refuses the connection: {err}", "Reload this page to try again."
+                )
+            elif form is None:
+                again = "This page loads again every few seconds."
+                self._show(502, f"No manager responds: {err}", again, ("Refresh", str(RELOAD_S)))
+            else:
+                self._show(502, f"No manager responds: {err}", unknown)
             return
         self.send_response(answer.status)
         for name in _PASSED_ON:
@@ -272,11 +293,16 @@ class Visit(BaseHTTPRequestHandler):
             self._manager.close()
             self._manager = None
 
-    def _say(self, status: int, text: str, *headers: tuple[str, str]) -> None:
+    def _show(self, status: int, headline: str, advice: str, *headers: tuple[str, str]) -> None:
+        """Respond with a page that needs nothing from a manager."""
+        page = _PAGE.format(style=_STYLE, headline=html.escape(headline), advice=html.escape(advice))
+        self._say(status, page, ("Content-Security-Policy", _POLICY), *headers, kind="text/html")
+
+    def _say(self, status: int, text: str, *headers: tuple[str, str], kind: str = "text/plain") -> None:
         body = f"{text}\n".encode()
         self.send_response(status)
         for name, value in (
-            ("Content-Type", "text/plain; charset=utf-8"),
+            ("Content-Type", f"{kind}; charset=utf-8"),
             ("Content-Length", str(len(body))),
             ("Referrer-Policy", "no-referrer"),
             *headers,

@@ -57,7 +57,7 @@ def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
         revision.number if revision is not None else 0,
         failures,
         get_task_warning(task),
-        _summarize_task(state, failures),
+        summarize_task(state, failures),
     )
 
 
@@ -65,7 +65,7 @@ def get_task_warning(task: Task) -> str:
     return "; ".join(reason.text for reason in task.reasons if reason.code == "volume-moved")
 
 
-def _summarize_task(state: str, failures: int) -> str:
+def summarize_task(state: str, failures: int) -> str:
     """Docker's task state "ready" means "not started yet", which is where a crashing task mostly is."""
     starting = state in ("assigned", "accepted", "preparing", "ready", "starting")
     if failures >= CRASH_LOOP and (starting or state == "running"):

@@ -112,6 +112,7 @@ def see(
 
 
 async def a_swarm(home: House) -> None:
+    home.backend.logs_go_on = True
     with_nodes(home, "host2", "host3")
     await create(home)
     large = {"Reservations": {"MemoryBytes": 1 << 45}}
@@ -310,7 +311,6 @@ def test_logs_are_followed(tmp_path: Path) -> None:
     async def prepare(home: House) -> None:
         await a_swarm(home)
         task = next(one for one in home.backend.store.tasks.all() if one.node_id)
-        home.backend.logs_go_on = True
         texts = (b"<b>hello</b>\n", b"\x1b[31mred\x1b[0m alert\n")
         home.backend.lines = [
             LogLine(task, 1, b"2026-12-24T03:04:05.678901234Z", b"", text) for text in texts
@@ -324,6 +324,9 @@ def test_logs_are_followed(tmp_path: Path) -> None:
         until(lambda: visitor.page.evaluate("rows.firstChild.nodeName == 'TR'"), "the streamed lines")
         expect(lines).to_have_text(["earlier", "<b>hello</b>", "red alert"])
         search = visitor.page.get_by_label("Search text")
+        for text, found in (("2026", 0), ("web", 0), ("web.1", 3)):
+            search.fill(text)
+            expect(lines).to_have_count(found)
         search.fill('"RED al" -hello')
         expect(lines).to_have_text(["red alert"])
         search.press("Enter")

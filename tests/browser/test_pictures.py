@@ -146,6 +146,8 @@ def test_a_day(tmp_path: Path) -> None:
                     expect(one.page.locator("h1")).to_have_text(said)
                 if width == 390:
                     assert one.page.locator("header").bounding_box()["height"] < 90
+                    for control in one.page.locator("nav a, button:visible").all():
+                        assert control.bounding_box()["height"] >= 44, "a finger needs that"
                 if PICTURES:
                     one.page.screenshot(path=Path(PICTURES, f"{name}-{scheme}.png"), full_page=True)
                 if name in ("overview", "crashing", "task", "search"):

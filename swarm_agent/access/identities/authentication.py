@@ -32,11 +32,15 @@ class AccessRefused(PermissionDenied):
     code = ""  # no gRPC prefix: Docker has no such error
 
 
+class AccessUnchecked(AccessRefused):
+    """This manager cannot check the identity until it has a leader again."""
+
+
 def authenticate(view: View, credential: ClientCredential, now: int, stale_s: float = 0.0) -> Identity:
     """Return the credential's identity. ``stale_s``: the age of ``view``. Raises AccessRefused."""
     name = credential.name
     if stale_s >= MAX_STALE_S:
-        raise AccessRefused(
+        raise AccessUnchecked(
             f"this manager has had no leader for {stale_s:.0f} s and cannot check identity {name}. Use "
             "another manager, or use this manager's socket as root"
         )

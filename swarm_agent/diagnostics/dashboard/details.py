@@ -107,6 +107,10 @@ class ManagerFact(Fact, frozen=True):
     version: str
     latencies: tuple[int, ...]
 
+    @property
+    def is_available(self) -> bool:
+        return self.reachable and not self.trouble
+
 
 class NetworkFact(Fact, frozen=True):
     """``used`` of ``size`` addresses; 0 if the network has none yet."""

@@ -30,9 +30,10 @@ class PageAccess(NamedTuple):
 
 
 class CallerFacts(SwarmFacts, frozen=True, kw_only=True):
-    """The facts for one request."""
+    """The facts for one request. ``advice``: why this manager has no leader, and what an admin can do."""
 
     access: PageAccess
+    advice: str = ""
 
 
 def get_access(facts: SwarmFacts | None) -> PageAccess:

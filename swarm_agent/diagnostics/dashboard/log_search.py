@@ -1,8 +1,9 @@
 """Matches log lines against a search text. Pure.
 
-1. The text consists of words and "quoted phrases". All must occur in a line, in any case.
-2. A word or phrase that begins with a minus must not occur.
-3. Nothing else is special. A regular expression could block the manager for an unlimited time.
+1. The text consists of words and "quoted phrases". All must occur in a line's message, in any case.
+2. The whole name of the line's task or node counts as an occurrence too. Its time never does.
+3. A word or phrase that begins with a minus must not occur.
+4. Nothing else is special. A regular expression could block the manager for an unlimited time.
 """
 
 from __future__ import annotations
@@ -18,9 +19,13 @@ class LogSearch(NamedTuple):
     included: tuple[str, ...]
     excluded: tuple[str, ...]
 
-    def matches(self, text: str) -> bool:
-        text = text.lower()
-        return all(term in text for term in self.included) and not any(term in text for term in self.excluded)
+    def matches(self, message: str, task: str = "", node: str = "") -> bool:
+        message, names = message.lower(), (task.lower(), node.lower())
+
+        def occurs(term: str) -> bool:
+            return term in message or term in names
+
+        return all(map(occurs, self.included)) and not any(map(occurs, self.excluded))
 
     def split(self, text: str) -> list[str]:
         """Cut a line into pieces of which every second one is a match, for highlighting."""

@@ -22,7 +22,7 @@ from swarm_agent.diagnostics.dashboard.layout import (
 )
 from swarm_agent.diagnostics.views.overview import SwarmFacts
 from swarm_agent.diagnostics.views.past import PastView
-from swarm_agent.status.task_facts import TaskFact
+from swarm_agent.status.task_facts import TaskFact, summarize_task
 
 LISTED: Final = 50  # changes on the page Time
 MATRIX: Final = 30  # hosts whose paths are shown as a matrix
@@ -85,7 +85,7 @@ def _badness(one: Json) -> tuple[bool, bool, float]:
 
 def managers(found: Sequence[ManagerFact], backup: tuple[int, str] | None, facts: SwarmFacts) -> bytes:
     """``backup``: when and by whom the last one was made that is in the audit log."""
-    available = sum(one.reachable and not one.trouble for one in found)
+    available = sum(one.is_available for one in found)
     spare = available - (len(found) // 2 + 1)
     plot = commits(found) if any(one.latencies for one in found) else None
     return render(
@@ -110,7 +110,9 @@ def time(past: PastView, at: int, facts: SwarmFacts) -> bytes:
     for id_, task in sorted(tasks.items(), key=lambda item: (item[1].service, item[1].slot)):
         node = nodes.get(task.node_id)
         word = "lost" if node is not None and node.state == "down" else task.state
-        by_node[task.node_id].append(TaskFact(id_, task.service, task.slot, "", word, "", 0, task.why))
+        summary = summarize_task(word, task.failures)
+        fact = TaskFact(id_, task.service, task.slot, "", word, "", 0, task.why, summary=summary)
+        by_node[task.node_id].append(fact)
     hosts = {id_: node.name for id_, node in nodes.items()}
     return render(
         "history",

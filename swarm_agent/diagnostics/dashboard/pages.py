@@ -184,10 +184,7 @@ def _count_healthy(facts: SwarmFacts) -> str:
 
 def summarize_health(facts: SwarmFacts) -> str:
     if facts.leaderless:
-        return (
-            f"No leader for {facts.leaderless:.0f} s: changes are blocked, and only tasks without automatic "
-            "failover keep running"
-        )
+        return f"Manager {facts.served_by} has had no leader for {facts.leaderless:.0f} s"
     if problems := sum(one.severity != INFO for one in fold_findings(facts.troubles, facts)):
         return f"{count(problems, 'problem')} {'needs' if problems == 1 else 'need'} attention"
     return _count_healthy(facts)

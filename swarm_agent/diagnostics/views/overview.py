@@ -94,7 +94,8 @@ class TroubleFact(Finding, frozen=True):
 
 
 class SwarmFacts(Fact, frozen=True):
-    """``index``: of the state; ``leaderless``: for how many seconds there has been no leader.
+    """``index``: of the state; ``leaderless``: for how many seconds ``served_by`` has had no leader.
+    ``managers``: how many work or, without a leader, how many ``served_by`` reaches, with itself.
     ``troubles``: worst first. ``incidents``: those of them that have one cause."""
 
     index: int
@@ -106,6 +107,7 @@ class SwarmFacts(Fact, frozen=True):
     nodes: tuple[NodeFact, ...]
     services: tuple[ServiceFact, ...]
     incidents: tuple[Incident, ...] = ()
+    served_by: str = ""  # the name of the manager whose state this is
 
 
 def swarm(store: Store, now: int, leaderless: float, findings: Sequence[Finding] = ()) -> SwarmFacts:

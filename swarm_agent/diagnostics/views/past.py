@@ -21,13 +21,15 @@ DAY: Final = 86_400 * SECOND
 
 
 class PastTask(NamedTuple):
-    """``state``: starting, running, or how it ended. ``why``: its error."""
+    """``state``: starting, running, or how it ended. ``why``: its error.
+    ``failures``: while it is starting, the early exits in a row before it."""
 
     service: str
     slot: int
     node_id: str
     state: str
     why: str
+    failures: int = 0
 
 
 class PastNode(NamedTuple):
@@ -170,4 +172,5 @@ def _seen(row: Any) -> PastTask | PastNode | None:
         return None
     state = row.status.state
     word = state.word if state >= TaskState.RUNNING else "starting" if row.node_id else "pending"
-    return PastTask(row.service_name, row.slot, row.node_id, word, row.status.err)
+    failures = row.failures if word == "starting" else 0
+    return PastTask(row.service_name, row.slot, row.node_id, word, row.status.err, failures)

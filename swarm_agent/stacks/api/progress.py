@@ -40,6 +40,7 @@ from swarm_agent.stacks.deployments.retries import await_retried
 from swarm_agent.stacks.deployments.service_state import (
     classify_service,
     find_culprit,
+    has_rolled_itself_back,
     is_serving,
     is_slot_settled,
     summarize_service,
@@ -204,11 +205,19 @@ def describe_services(store: Store, stack: Stack | None, services: list[Service]
     return found
 
 
+def _describe_update(service: Service, reason: StateReason) -> str:
+    """Return the message of the last update, unless that has ended as requested or a newer problem exists."""
+    status = service.update_status
+    if status is None or status.state == "completed":
+        return ""
+    is_news = reason == StateReason.ROLLED_BACK and has_rolled_itself_back(service)
+    return status.message if is_news or status.state != "rollback_completed" else ""
+
+
 def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     """An ``answers.ProgressView``."""
     found = classify_service(store, service, now or store.now)
     tasks = list(store.tasks.by("service", service.id))
-    status = service.update_status
     running = [up_to_date(store, slot.running) for slot in found.slots if slot.running is not None]
     state = _STATES.get(found.reason) or ("converged" if found.is_settled else "starting")
     job, failure, wanted = None, found.obstacle, found.desired
@@ -231,7 +240,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     )
     waits = {slot.task.id: _describe_wait(slot, now or store.now) for slot in unsettled}
     latest = max(errors, key=lambda t: t.status.timestamp, default=None)
-    message = (status.message if status is not None and status.state != "completed" else "") or (
+    message = _describe_update(service, found.reason) or (
         waits.get(latest.id) or latest.status.err if latest else ""
     )
     if state in ("starting", "updating"):

@@ -82,7 +82,7 @@ async def _search(backend: Reader, query: LogQuery, search: LogSearch) -> _Resul
             async for batch in batches:
                 result.warnings += (describe_gap(line) for line in batch if line.gap)
                 rows = [_build_row(backend, line, access=query.access_log) for line in batch if not line.gap]
-                matches = [row for row in rows if search.matches(" ".join(row))]
+                matches = [row for row in rows if search.matches(row[3], row[1], row[2])]
                 result.searched += len(rows)
                 result.matched += len(matches)
                 result.lines = _keep_last(result.lines + matches, LINES)
@@ -130,7 +130,7 @@ def _keep_last(lines: list[LogRow], count: int) -> list[LogRow]:
 
 
 async def log_lines(backend: Reader, request: Request, wanted: str) -> Streamed:
-    """Server-sent events, each a list of lines: time, task, node and text."""
+    """Server-sent events, each a list of lines: time, task, node and text. A string ends the log."""
     await must_be_manager(backend)
     _, query = _resolve_log(backend, request, wanted)
     engine = build_engine_query(LINES) | {"follow": "1"}
@@ -139,8 +139,22 @@ async def log_lines(backend: Reader, request: Request, wanted: str) -> Streamed:
         async for batch in backend.logs(query._replace(follow=True, engine=engine)):
             rows = [_build_row(backend, line, access=query.access_log) for line in batch]
             yield msgspec.json.encode(rows).decode()
+        if reason := _explain_end(backend.store, query):  # otherwise the browser asks again
+            yield msgspec.json.encode(reason).decode()
+            await (
+                asyncio.Event().wait()
+            )  # the browser hangs up: swarmctl takes an end for a manager's failure
 
     return stream(kept_alive(lines()))
+
+
+def _explain_end(store: Store, query: LogQuery) -> str:
+    """Return why a log cannot grow any more; "" if only its reading was interrupted."""
+    if store.services.get(query.service_id) is None:
+        return "The service was removed, so its log has ended."
+    task = store.tasks.get(query.task_id)
+    has_ended = query.task_id and (task is None or task.status.state.terminal)
+    return "The task has ended, and so has its log." if has_ended else ""
 
 
 def _resolve_log(backend: Reader, request: Request, wanted: str) -> tuple[str, LogQuery]:

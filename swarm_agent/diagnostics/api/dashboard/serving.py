@@ -32,6 +32,7 @@ from swarm_agent.core.store import Store
 from swarm_agent.core.system.waiting import await_shielded, wait_for_event
 from swarm_agent.diagnostics.api import scoped_parts
 from swarm_agent.diagnostics.api.stats import run_in_slices
+from swarm_agent.diagnostics.dashboard import details
 from swarm_agent.diagnostics.dashboard.layout import CallerFacts, PageAccess, render
 from swarm_agent.diagnostics.dashboard.pages import PageUsage, add_histories
 from swarm_agent.diagnostics.views import overview
@@ -46,6 +47,7 @@ FINDINGS_PAUSE: Final = 50  # times the query's duration, so that viewers take 2
 USAGE_TIMEOUT_S: Final = 1.0
 BUSY_S: Final = 0.005  # without a pause, in which the manager does other work
 LOOK_S: Final = 2.0  # how often to see whether there still is a leader
+RELOAD_S: Final = 3  # of a page that is unavailable
 _TYPES: Final = {"dashboard.css": "text/css", "dashboard.js": "text/javascript", "logs.js": "text/javascript"}
 _POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; "
@@ -120,12 +122,22 @@ class _Shared:
                 while clock() < began + BUSY_S:
                     next(taking)
             except StopIteration as end:
-                found: SwarmFacts = end.value
+                found = await _add_own_view(backend, end.value)
                 self._found, self.usage = found, usage
                 self._next = clock() + max(FRESH_S, 4 * (busy + clock() - began))
                 return found
             busy += clock() - began
             await asyncio.sleep(0)
+
+
+async def _add_own_view(backend: Reader, facts: SwarmFacts) -> SwarmFacts:
+    """Name this manager. Without a leader, count the managers that it reaches: nobody updates their records."""
+    backend = get_unscoped(backend)
+    facts = replace(facts, served_by=overview.host_name(backend.store, backend.node_id))
+    if not facts.leaderless:
+        return facts
+    health = await backend.manager_health()
+    return replace(facts, managers=sum(one.is_available for one in details.managers(backend.store, health)))
 
 
 async def _query_usage(backend: Reader, query: UsageQuery) -> tuple[UsageResponse, str]:
@@ -164,7 +176,7 @@ async def usage_of(backend: Reader) -> ClusterUsage:
 
 
 async def kept_alive(messages: AsyncGenerator[str, None]) -> AsyncGenerator[str, None]:
-    """With an empty message now and then, also once they have ended: browsers would ask for all of them again."""
+    """With an empty message now and then."""
     coming = asyncio.ensure_future(anext(messages, None))
     try:
         while True:
@@ -172,8 +184,7 @@ async def kept_alive(messages: AsyncGenerator[str, None]) -> AsyncGenerator[str,
             if not coming.done():
                 yield ""
             elif (message := coming.result()) is None:
-                await asyncio.sleep(LOOK_S)
-                yield ""
+                return
             else:
                 yield message
                 coming = asyncio.ensure_future(anext(messages, None))
@@ -202,8 +213,11 @@ def headed(page: bytes, status: int = 200) -> Response:
 
 
 async def respond_with_error(request: Request, message: str, status: int, back: str = "") -> Response:
-    values = {"headline": message, "back": back, "access": _find_access(request)}
-    return headed(await asyncio.to_thread(render, "error", None, **values), status)
+    """A page that is only unavailable for now loads itself again."""
+    is_temporary = status == 503 and request.method == "GET"
+    values = {"headline": message, "back": back, "access": _find_access(request), "reloads": is_temporary}
+    page = headed(await asyncio.to_thread(render, "error", None, **values), status)
+    return replace(page, headers=(*page.headers, ("Refresh", str(RELOAD_S)))) if is_temporary else page
 
 
 def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[..., Awaitable[Response]]:
@@ -214,7 +228,9 @@ def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[
         try:
             await must_be_manager(backend)
             stale = await current(backend)
-            facts = CallerFacts(*astuple(await of_swarm(backend)), access=_find_access(request))
+            shared, access = await of_swarm(backend), _find_access(request)
+            advice = backend.error if shared.leaderless and access.is_admin else ""
+            facts = CallerFacts(*astuple(shared), access=access, advice=advice)
             page = await write(backend, request, facts, **wanted)
             return replace(page, headers=(*page.headers, *stale))  # swarmctl then tries other managers
         except SwarmError as err:

@@ -53,9 +53,10 @@ async def volumes(backend: Reader, request: Request, facts: SwarmFacts) -> Respo
         rows,
         query,
         lambda r: (r.volume.name, r.state, *r.nodes, *r.services, *r.others),
-        lambda r: not r.problems,
+        lambda r: not r.problems and r.state != "unavailable",
     )
     values = {"rows": shown, "total": len(rows), "unhealthy": sum(bool(row.problems) for row in rows)}
+    values["unavailable"] = sum(row.state == "unavailable" for row in rows)
     values["state_backup"] = show_state_backup(backend.store, facts.at)
     return headed(await asyncio.to_thread(render, "volumes", facts, notice=notice, query=query, **values))
 

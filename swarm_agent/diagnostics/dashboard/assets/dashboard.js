@@ -27,11 +27,17 @@ function refresh() {
   const overdue = setTimeout(lost, OVERDUE_MS, true);
   request.onloadend = () => {
     clearTimeout(overdue);
+    if (request.status === 403) { // the caller's access has ended, and the page of a refusal has no script
+      location.reload();
+      return;
+    }
     const page = request.response;
     const failed = ![200, 404].includes(request.status); // 404: the page's subject was removed
     if (!failed && page && page.getElementById("main")) {
       patch(page);
     }
+    const why = page?.querySelector("h1")?.textContent;
+    document.getElementById("lost-why").textContent = failed && why ? `${why.replace(/\.$/, "")}.` : "";
     lost(failed);
     setTimeout(() => {
       fetching = false;
@@ -90,6 +96,7 @@ function listen() {
     lost(true);
     stream.close();
     stream = null;
+    refresh(); // a stream hides its status
     setTimeout(listen, AGAIN_MS);
   };
 }

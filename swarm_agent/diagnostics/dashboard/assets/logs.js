@@ -7,15 +7,17 @@ const rows = document.querySelector("tbody");
 const filter = document.getElementById("filter");
 const pause = document.getElementById("pause");
 let stream = null;
+let hasEnded = false;
 let paused = false;
 let held = []; // not shown yet
 let again = false; // whether they take the place of all that is shown
 
 // The rules of the search in log_search.py.
 function wanted(row) {
-  const text = [...row.children].map((cell) => cell.textContent).join(" ").toLowerCase();
+  const [, task, node, message] = [...row.children].map((cell) => cell.textContent.toLowerCase());
+  const occurs = (term) => message.includes(term) || term === task || term === node;
   const terms = [...filter.value.toLowerCase().matchAll(/(-?)(?:"([^"]+)"|(\S+))/g)];
-  return terms.every(([, minus, phrase, word]) => text.includes(phrase || word) !== Boolean(minus));
+  return terms.every(([, minus, phrase, word]) => occurs(phrase || word) !== Boolean(minus));
 }
 
 function add(lines) {
@@ -38,12 +40,16 @@ function add(lines) {
 }
 
 function listen() {
-  if (stream || document.hidden) return;
+  if (stream || hasEnded || document.hidden) return;
   let isFirst = true;
   stream = new EventSource(`${location.pathname}/lines${location.search}`);
   stream.onopen = () => { document.getElementById("lost").hidden = true; };
   stream.onmessage = (message) => {
     const lines = JSON.parse(message.data);
+    if (typeof lines === "string") {
+      end(lines);
+      return;
+    }
     if (isFirst) { // these are the last lines once more, and what has come since
       held = [];
       again = true;
@@ -52,12 +58,26 @@ function listen() {
     held = [...held, ...lines].slice(-MOST);
     show();
   };
-  stream.onerror = () => {
+  stream.onerror = async () => {
     document.getElementById("lost").hidden = false;
     stream.close();
     stream = null;
-    setTimeout(listen, AGAIN_MS);
+    const status = await fetch(location.href).then((page) => page.status, () => 0); // a stream hides its own
+    if (status === 403) location.reload(); // which shows the refusal
+    else if (status === 404) end("The service or task was removed, so its log has ended.");
+    else setTimeout(listen, AGAIN_MS);
   };
+}
+
+// Keeps the lines on the page, because a reload would no longer find them.
+function end(reason) {
+  hasEnded = true;
+  stream?.close();
+  stream = null;
+  paused = false;
+  show();
+  pause.hidden = document.getElementById("lost").hidden = true;
+  Object.assign(document.getElementById("ended"), { textContent: reason, hidden: false });
 }
 
 function show() {

@@ -123,7 +123,7 @@ TROUBLES: dict[str, tuple[Plant, str, tuple[str, ...]]] = {
     "a disk is full": (a_full_disk, "", ("host2", "the disk of /var/lib/swarm-agent is full")),
     "another program has a published port": (a_port, "", ("host2", "80", "nginx")),
     "a manager does not work": (a_broken_manager, "", ("host2", "segment 3 is damaged")),
-    "most managers are away": (no_leader, "", ("No leader for 42 s", "systemctl status swarm-agent")),
+    "most managers are away": (no_leader, "", ("Manager host1 has had no leader for 42 s",)),
     "a firewall blocks packets between hosts": (a_firewall, "network", ("host3", "packets of containers are lost", "UDP 4789")),
 }  # fmt: skip
 

@@ -23,7 +23,7 @@ from swarm_agent.core.control.orchestrator import dependencies, recovery
 from swarm_agent.core.control.orchestrator.restart import carry_failures, ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import has_given_up
 from swarm_agent.core.control.orchestrator.slot import completed, decisive, newest
-from swarm_agent.core.control.tasks import live, lost_node
+from swarm_agent.core.control.tasks import is_fenced, live, lost_node
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -113,7 +113,10 @@ def classify_slot(view: View, service: Service, slot: list[Task], now: int) -> S
         return _classify_ended(view, service, slot)
     task = alive[0] if len(alive) == 1 else newest(alive)
     up = [
-        t for t in alive if t.status.state == TaskState.RUNNING and not lost_node(view.nodes.get(t.node_id))
+        t
+        for t in alive
+        if t.status.state == TaskState.RUNNING
+        and not (lost_node(view.nodes.get(t.node_id)) or is_fenced(view, t))
     ]
     up.sort(key=lambda one: -one.created_at)
     running = up[0] if up else None
@@ -163,6 +166,9 @@ def _find_fault(
     if task.node_id and lost_node(node):
         since = (node and node.status.since) or task.updated_at
         return StateReason.NODE_LOST, SlotFault(since, f"node {host} is down", host)
+    if node is not None and task.status.state == TaskState.RUNNING and is_fenced(view, task):
+        cause = f"its lease has expired, because the agent on {host} has not returned from a restart"
+        return StateReason.NODE_LOST, SlotFault(node.updated_at, cause, host)
     if not task.node_id and task.reasons and not _is_stopping(view, slot):
         # Messages are cut, so what excludes the nodes that the task could use comes first.
         ordered = sorted(task.reasons, key=lambda one: (one.code == "constraints", one.code == "ready"))

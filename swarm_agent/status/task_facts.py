@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.control.tasks import is_fenced, lost_node
+from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node, Reason, Task
 from swarm_agent.core.store import Store
 from swarm_agent.status.slots import CRASH_LOOP, count_failures
@@ -43,7 +44,8 @@ def reason_text(reason: Reason) -> str:
 def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
     node = store.nodes.get(task.node_id)
     status, revision = task.status, store.revisions.get(task.revision_id)
-    state = "lost" if task.node_id and lost_node(node) else status.state.word
+    is_lost = lost_node(node) or (status.state == TaskState.RUNNING and is_fenced(store, task))
+    state = "lost" if task.node_id and is_lost else status.state.word
     failures = count_failures(store, task, now or store.now)
     return TaskFact(
         task.id,

@@ -101,6 +101,7 @@ class SimHost:
         self.addr = addr
         self.addresses = FakeAddresses({addr: "eth0"})
         self.boots = 0
+        self.is_off = False  # from a power cut until the next start
         self.net = net
         self.rng = rng
         self.directory = directory
@@ -198,6 +199,7 @@ class SimHost:
     def start(self) -> Process:
         if self.process is not None:
             raise RuntimeError(f"{self.name} runs already")
+        self.is_off = False
         self.process = Process(self)
         self.process.resume()
         return self.process
@@ -221,10 +223,17 @@ class SimHost:
     async def power_cut(self) -> None:
         """The machine is gone, with everything that ran on it."""
         await self.kill()
+        self.is_off = True
         self.engine.power_cut()
         self.guard.power_cut()
         self.boots += 1
         self.files.reboot()
+
+    def is_gateway_off(self, gateway: str) -> bool:
+        """Whether this address of the node network belongs to a peer without power."""
+        off, view = {host.addr for host in self.peers.values() if host.is_off}, self.network.view
+        peers = view.peers if off and view else ()
+        return any(one.data_addr in off and view.underlay.gateway(one.number) == gateway for one in peers)
 
     async def shut_down(self) -> None:
         """As ``poweroff``: the daemon stops the tasks first."""
@@ -339,14 +348,15 @@ async def report_no_traffic():
 
 
 class SimEchoes:
-    """Every kernel answers, unless a test limits the path: hosts of a simulation have no packets of their own."""
+    """Every kernel with power replies, unless a test limits the path: simulated hosts have no packets."""
 
-    def __init__(self, limits=None) -> None:
+    def __init__(self, limits=None, is_off=lambda address: False) -> None:
+        self._is_off = is_off
         self._limits = {} if limits is None else limits
         self._asked: set[str] = set()
 
     def ask(self, address: str, size: int = 0) -> None:
-        if size < self._limits.get(address, size + 1):
+        if size < self._limits.get(address, size + 1) and not self._is_off(address):
             self._asked.add(address)
 
     def answered(self) -> dict[str, float]:
@@ -432,7 +442,7 @@ class Process:
             disk=host.open_disk,
             files=host.files,
             engine_settings=lambda: host.engine.settings,
-            echoes=lambda: SimEchoes(host.path_limits),
+            echoes=lambda: SimEchoes(host.path_limits, host.is_gateway_off),
             unanswered=report_no_traffic,
             engine_disks=lambda: host.engine.read_disks,
             containers=lambda engine: open_containers(engine, host.engine),

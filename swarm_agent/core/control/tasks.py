@@ -190,6 +190,12 @@ def runs_under_lease(view: View, task: Task) -> bool:
     return 0 < task.lease == task.status.lease or (revision is not None and revision.singleton)
 
 
+def is_fenced(view: View, task: Task) -> bool:
+    """Return whether the task's lease has ended it, whatever its node has last reported."""
+    node = view.nodes.get(task.node_id)
+    return node is not None and node.status.fenced and runs_under_lease(view, task)
+
+
 def stopped(view: View, task: Task) -> bool:
     """Whether the task no longer runs, as far as the leader can know. For a leased task this must be certain: its node is fenced."""
     if task.status.state.terminal or not task.node_id:

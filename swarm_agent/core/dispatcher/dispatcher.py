@@ -10,7 +10,7 @@ import contextlib
 import functools
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 
 import msgspec
 
@@ -95,6 +95,7 @@ class Dispatcher:
         extensions: DispatcherExtensions,
         own: str = "",
         now: Callable[[], int] = time.time_ns,
+        list_unreachable: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """``confirm``: see ``Fence``. ``own``: id of the node on which this manager runs."""
         self._liveness = Liveness(own)
@@ -104,7 +105,9 @@ class Dispatcher:
         self.sessions: dict[str, NodeSession] = {}
         writer = NodeWriter(store, propose)
         self.change_node = writer.change
-        self._heartbeats = HeartbeatMonitor(store, self.sessions, self._liveness, writer, confirm)
+        self._heartbeats = HeartbeatMonitor(
+            store, self.sessions, self._liveness, writer, confirm, list_unreachable
+        )
         self._reports = StatusWriter(store, propose)
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
         self._refused: set[str] = set()  # nodes whose refusal has been logged
@@ -113,7 +116,9 @@ class Dispatcher:
         self.parts = [create(store, propose, self.sessions, now) for create in extensions.session_parts]
         self._usage = UsageHistory(store, asyncio.get_running_loop().time())
         self._lease_limits = [create(store, propose, now) for create in extensions.lease_limits]
-        self._fence = Fence(store, confirm, self.sessions.get, self.change_node, self._lease_limits)
+        self._fence = Fence(
+            store, confirm, self.sessions.get, self.change_node, self._lease_limits, self._liveness
+        )
         self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
         self.on_check: Callable[[str, Examination], None] = lambda _node_id, _found: None

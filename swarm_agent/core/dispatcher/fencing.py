@@ -3,6 +3,9 @@
 Heartbeats of nodes without a lease are answered too, together about once a second. A node that gets no answer looks for the next leader, and so
 finds it long before that leader considers the node lost.
 
+A node that overstays its lease during an announced pause is fenced too, so that its leased tasks no longer
+count as running. It is not down, so none of its tasks is replaced.
+
 Created with the dispatcher for one term. It uses the event loop's clock only; if this process is suspended, it waits longer.
 """
 
@@ -15,11 +18,13 @@ from typing import Protocol
 
 import msgspec
 
+from swarm_agent.core.control.tasks import at_work, runs_under_lease
 from swarm_agent.core.dispatcher.extensions import LeaseLimit
+from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.dispatcher.node_writer import ChangeNode
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import NotFound, SwarmError
-from swarm_agent.core.objects.leases import FENCE_S
+from swarm_agent.core.objects.leases import FENCE_S, LEASE_S
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.rpc.messages import Down, Heard, Leased
 from swarm_agent.core.store import Store
@@ -57,7 +62,9 @@ class Fence:
         session_of: Callable[[str], Holder | None],
         change_node: ChangeNode,
         limits: Sequence[LeaseLimit],
+        liveness: Liveness,
     ) -> None:
+        self._liveness = liveness
         self._limits = limits
         self._store = store
         self._confirm = confirm
@@ -168,7 +175,15 @@ class Fence:
             _unfenced(node)
             and (session is None or session.closed or session.leaving)
             and asyncio.get_running_loop().time() >= over
+            and (node.status.state == NodeState.DOWN or self._pauses_with_leased_tasks(node))
         )
+
+    def _pauses_with_leased_tasks(self, node: Node) -> bool:
+        """False while a hello is being stored: it counts as a heartbeat, but has no session yet."""
+        if not self._liveness.is_pausing(node.id, since=asyncio.get_running_loop().time() - LEASE_S):
+            return False
+        tasks = self._store.tasks.by("node", node.id)
+        return any(at_work(task) and runs_under_lease(self._store, task) for task in tasks)
 
     def _fenced(self, node: Node) -> Node:
         """The change that fences a node. Checked again before each write attempt; from then on the node gets no lease."""
@@ -179,4 +194,4 @@ class Fence:
 
 
 def _unfenced(node: Node) -> bool:
-    return node.status.state == NodeState.DOWN and not node.status.fenced
+    return (node.status.state == NodeState.DOWN or node.status.pause > 0) and not node.status.fenced

@@ -5,13 +5,14 @@
 3. If most nodes, or the leader's own, are silent, the leader first confirms that it still leads.
 4. A node past its deadline is down. Time in which the leader was suspended does not count, and a leader
    that becomes slow extends the running deadlines.
+5. An announced pause extends the deadline only while the node's host replies to the leader's probes.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.dispatcher.node_session import NodeSession
@@ -39,7 +40,7 @@ LATE_S = 0.02  # a loop that wakes up later than this did not have time to recei
 
 
 class HeartbeatMonitor:
-    """``confirm`` returns once this manager is known to lead."""
+    """``confirm`` returns once this manager is known to lead. ``list_unreachable``: see rule 5."""
 
     def __init__(
         self,
@@ -48,7 +49,9 @@ class HeartbeatMonitor:
         liveness: Liveness,
         writer: NodeWriter,
         confirm: Callable[[], Awaitable[None]],
+        list_unreachable: Callable[[], Collection[str]],
     ) -> None:
+        self._list_unreachable = list_unreachable
         self._store = store
         self._sessions = sessions
         self._liveness = liveness
@@ -109,6 +112,7 @@ class HeartbeatMonitor:
                 self._liveness.paused(late)
             if (factor := slowness.get_factor()) > 1:
                 self._liveness.stretch(self._get_period_s(), factor)
+            self._liveness.record_probes(self._list_unreachable(), now, factor)
             for node_id in self._liveness.lost(now + CHECK_SELDOM_S):
                 if self._writer.is_writing(node_id):  # its heartbeats are queued behind a write
                     self._liveness.extend(node_id, now + CHECK_SELDOM_S)

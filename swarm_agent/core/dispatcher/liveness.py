@@ -14,6 +14,7 @@ from swarm_agent.core.system.slowness import stretch_period
 SILENCE = 0.7  # heartbeat periods (of five beats each) without a beat after which a node is lost
 OVERDUE = 0.35  # periods without a beat after which a node counts as silent together with a lost one
 ASKING = 0.8  # periods that nodes get to be heard again, as after a change of leaders
+UNREACHABLE_S = 10.0  # without a reply to probes, after which an announced pause no longer counts
 AGAIN = 3  # how often it waits while it does not hear its own node; after that, its loop is not to blame
 
 
@@ -24,13 +25,17 @@ class Liveness:
         self._own = own
         self._heard: dict[str, float] = {}  # node id -> when it was last heard
         self._deadline: dict[str, float] = {}  # node id -> when it is lost unless it is heard before
-        self._excused: set[str] = set()  # nodes that announced a pause
+        self._excused: dict[
+            str, float
+        ] = {}  # id of a node that announced a pause -> its deadline without that
+        self._unreachable: dict[str, float] = {}  # id of such a node -> since when its host does not reply
         self._factors: dict[str, int] = {}  # node id -> by how much its timeouts are stretched
         self._periods: dict[str, float] = {}  # node id -> the heartbeat period of its session
         self._asking = 0  # consecutive times that :meth:`ask` was called
 
     def heard(self, node_id: str, now: float, period: float, factor: int = 1) -> None:
-        self._excused.discard(node_id)
+        self._excused.pop(node_id, None)
+        self._unreachable.pop(node_id, None)
         self._heard[node_id] = now
         self._factors[node_id] = factor
         self._periods[node_id] = period
@@ -38,8 +43,22 @@ class Liveness:
 
     def excuse(self, node_id: str, until: float) -> None:
         """The node announced that it will be silent until then."""
-        self._excused.add(node_id)
+        self._excused.setdefault(node_id, self._deadline.get(node_id, until))
         self._deadline[node_id] = max(until, self._deadline.get(node_id, until))
+
+    def record_probes(self, unreachable: Collection[str], now: float, factor: int = 1) -> None:
+        """End the pause of each node whose host has been ``unreachable`` for long.
+
+        The kernel replies while an agent restarts, so such a host is dead or cut off.
+        """
+        self._unreachable = {n: self._unreachable.get(n, now) for n in unreachable if n in self._excused}
+        for node_id, since in self._unreachable.items():
+            if now - since >= UNREACHABLE_S * factor:
+                self._deadline[node_id] = self._excused.pop(node_id)
+
+    def is_pausing(self, node_id: str, since: float) -> bool:
+        """Return whether the node has announced a pause, and has sent no heartbeat after ``since``."""
+        return node_id in self._excused and self._heard.get(node_id, since) <= since
 
     def extend(self, node_id: str, until: float) -> None:
         """Do not consider the node lost before ``until``."""
@@ -69,7 +88,7 @@ class Liveness:
                 self._deadline[node_id] += SILENCE * added
 
     def forget(self, node_id: str) -> None:
-        self._excused.discard(node_id)
+        self._excused.pop(node_id, None)
         self._heard.pop(node_id, None)
         self._factors.pop(node_id, None)
         self._periods.pop(node_id, None)
@@ -83,7 +102,7 @@ class Liveness:
 
     def paused(self, seconds: float) -> None:
         """Extend all deadlines: this process did not run for so long and could not hear any node."""
-        for times in (self._deadline, self._heard):
+        for times in (self._deadline, self._heard, self._excused, self._unreachable):
             for node_id in times:
                 times[node_id] += seconds
 
@@ -112,7 +131,7 @@ class Liveness:
             for n, at in self._heard.items()
             if now - at > OVERDUE * stretch_period(period, self._factors[n])
         }
-        overdue = (overdue - self._excused) | set(lost)
+        overdue = (overdue - self._excused.keys()) | set(lost)
         if self._own in overdue:
             # Without another node, marking its own down would only stop the tasks.
             return self._asking < AGAIN or len(self._deadline) == 1

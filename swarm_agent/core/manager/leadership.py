@@ -51,7 +51,14 @@ class Leadership:
             self.control = ControlLoop(store, propose, new_id, extensions.control, now)
             cleanup.callback(self.control.close)
             self.dispatcher = Dispatcher(
-                store, propose, new_id, self._confirm, extensions.dispatcher, self.node_id, now
+                store,
+                propose,
+                new_id,
+                self._confirm,
+                extensions.dispatcher,
+                self.node_id,
+                now,
+                manager.settings.list_unreachable,
             )
             cleanup.callback(self.dispatcher.close)
             for part in self.dispatcher.parts:

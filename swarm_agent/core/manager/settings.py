@@ -28,6 +28,7 @@ class ManagerSettings(msgspec.Struct, frozen=True):
     hints: Callable[[], tuple[str, ...]] = tuple  # more hosts at which to look for the other managers
     has_log: bool = False  # as in ``MembershipRecord``
     engine_socket: str = ""
+    list_unreachable: Callable[[], frozenset[str]] = frozenset  # silent nodes that do not reply to probes
 
     @property
     def rpc_addr(self) -> str:

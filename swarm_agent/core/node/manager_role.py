@@ -64,6 +64,7 @@ class ManagerRole:
         self._room = room
         self._wake = wake
         self.certificate = Certificate(node_files, ask_leader, surroundings, context.rng, context.environment)
+        self.list_unreachable: Callable[[], frozenset[str]] = frozenset  # as in ``ManagerSettings``
         self.manager: Manager | None = None
         self.trouble = ""  # why this node cannot serve as a manager, "" if it can
         self._ending: Manager | None = None  # being stopped
@@ -296,6 +297,7 @@ class ManagerRole:
             has_log=membership.has_log,
             engine_socket=config.engine_socket,
             hints=lambda: node_files.hints.hosts,
+            list_unreachable=self.list_unreachable,
         )
         manager = Manager(
             settings,

@@ -80,6 +80,7 @@ class LocalMember:
         self._address = AddressTracker(node_files, config, environment, self.conditions, self._readdressed)
         room = environment.room(node_files.state_dir)
         self.managing = ManagerRole(context, node_files, self.leader.ask, supervisor.spawn, room, wake, self)
+        self.managing.list_unreachable = self.views.peer_monitor.list_gone
         self.monitor = StateMonitor(room, self.managing, self.conditions, self.parts)
         self.workload = Workload(
             context,

@@ -14,7 +14,7 @@ from swarm_agent.core.ca import ca
 from swarm_agent.core.control import allocator, subnets
 from swarm_agent.core.control.admission import ingress_holders
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.tasks import at_work, lost_node
+from swarm_agent.core.control.tasks import at_work, is_fenced, lost_node
 from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.examination import Examination
@@ -155,7 +155,9 @@ def depends_on_time(view: View, service: Service) -> bool:
     tasks = [task for task in view.tasks.by("service", service.id) if at_work(task)]
     if defaults.mode(service.spec) == "replicated" and len(tasks) < defaults.replicas(service.spec):
         return True
-    return any(not task.ready or lost_node(view.nodes.get(task.node_id)) for task in tasks)
+    return any(
+        not task.ready or lost_node(view.nodes.get(task.node_id)) or is_fenced(view, task) for task in tasks
+    )
 
 
 def find_filling_disks(

@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from swarm_agent.core.dispatcher.liveness import UNREACHABLE_S
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.leases import FENCE_S
+from swarm_agent.status.slots import StateReason, classify_slot
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.sim.data.test_fencing import running
@@ -77,6 +79,37 @@ def test_announcement_survives_a_change_of_leader(event):
     play(story)
 
 
+@pytest.mark.parametrize("event", ["worker", "leader", "while its agent is stopped"])
+def test_announcement_does_not_excuse_a_host_without_power(event):
+    async def story(cluster):
+        host = cluster.leader() if event == "leader" else cluster["w1"]
+        node_id = host.node_id
+        await announce(host)
+        if event == "while its agent is stopped":
+            await host.stop()
+            await asyncio.sleep(2 * UNREACHABLE_S)
+        await host.power_cut()
+        assert UNREACHABLE_S < await measure_time_to_down(cluster, node_id) < 2 * UNREACHABLE_S
+
+    play(story, 3 if event == "leader" else 1)
+
+
+def test_short_losses_of_probes_do_not_end_an_announcement():
+    async def story(cluster):
+        leader, host = cluster["m1"], cluster["w1"]
+        node = cluster.store.nodes.get(host.node_id)
+        await announce(host)
+        await host.stop()
+        for _ in range(3):
+            leader.path_limits[leader.network.view.underlay.gateway(node.number)] = 0
+            await asyncio.sleep(UNREACHABLE_S / 2)
+            leader.path_limits.clear()
+            await asyncio.sleep(3)
+        assert cluster.store.nodes.get(node.id).status.state == NodeState.READY
+
+    play(story, 1)
+
+
 @pytest.mark.parametrize("ending", ["return", "timeout"])
 def test_announcement_ends_by_itself(ending):
     async def story(cluster):
@@ -94,16 +127,32 @@ def test_announcement_ends_by_itself(ending):
     play(story, 1, 1)
 
 
+def classify(cluster, name):
+    store, service = cluster.store, cluster.service(name)
+    return classify_slot(store, service, list(store.tasks.by("service", service.id)), store.now).reason
+
+
 def test_announcement_does_not_extend_a_lease():
     async def story(cluster):
+        await cluster.create("web", TaskTemplate={"Placement": {"Constraints": ["node.role == worker"]}})
+        await cluster.until_running("web", 1)
+        unleased = cluster["w1"].engine.running()
         host = await running(cluster)
         containers = host.engine.running()
         await announce(host)
         await asyncio.sleep(FENCE_S)
         assert host.engine.running() == containers
         await host.stop()
-        await asyncio.sleep(FENCE_S)
-        assert not host.engine.running()
+        await asyncio.sleep(FENCE_S + 2)
+        assert host.engine.running() == unleased
+        assert (classify(cluster, "db"), classify(cluster, "web")) == (
+            StateReason.NODE_LOST,
+            StateReason.RUNNING,
+        )
+        host.start()
+        await asyncio.sleep(10)
+        assert classify(cluster, "db") == StateReason.RUNNING
+        assert unleased[0].running
 
     play(story)
 

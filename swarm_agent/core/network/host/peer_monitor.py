@@ -95,6 +95,10 @@ class PeerMonitor:
         self._silent = frozenset(node_ids)
         self._apply_silent()
 
+    def list_gone(self) -> frozenset[str]:
+        """Return the ids of the nodes that miss their heartbeats, and do not respond to probes either."""
+        return self._published.gone
+
     def _apply_silent(self) -> None:
         for target in self._targets.values():
             if target.node_id in self._silent:

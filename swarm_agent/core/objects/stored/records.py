@@ -255,7 +255,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     message: str = ""
     addr: str = ""
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
-    fenced: bool = False  # it is down, and everything that it ran under a lease has ended
+    fenced: bool = False  # it is down or restarts, and everything that it ran under a lease has ended
     pause: int = 0  # how long a new leader waits for a node that restarts or is slow, nanoseconds
     message_code: str = ""
 

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from swarm_agent.core.agent.containers.exit_watch import ExitWatch
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.containers.host_processes import parse_signal
-from swarm_agent.core.agent.containers.records import build_record
+from swarm_agent.core.agent.containers.records import UNSIGNALLED, build_record
 from swarm_agent.core.agent.containers.state import ContainerPhase, ContainerState, apply_missed_exit
 from swarm_agent.core.agent.engine.engine_client import EngineError, missing_is_fine
 from swarm_agent.core.http.client import EngineUnreachable
@@ -70,6 +70,7 @@ class ContainerAdapter:
         self._watch = watch
         self._stop_signal = stop_signal
         self._recorded_id = ""
+        self._was_stopped = False  # by this adapter, while it ran
         self._signalled: tuple[str, int] | None = None  # the id and pid that have had the stop signal
         self._request: _StopRequest | None = None  # the last one to the engine
         self._begun: asyncio.Task[None] | None = None
@@ -96,11 +97,31 @@ class ContainerAdapter:
             raise EngineUnreachable(f"the engine cannot report the container's state: {err}") from err
         self._state = state
         if state.inspection and not state.is_over and state.id != self._recorded_id:
-            self._containers.records.write(build_record(state.inspection))
+            is_unsignalled = state.phase is ContainerPhase.CREATED or self._is_unsignalled()
+            self._containers.records.write(build_record(state.inspection) | {UNSIGNALLED: is_unsignalled})
             self._recorded_id = state.id
         if watch is not None and state.phase is not ContainerPhase.EXIT_MISSED:
             watch.follow(state.status)
         return state
+
+    def has_succeeded_unstopped(self) -> bool:
+        """Return whether the process has exited with 0 before any run of the agent signalled it.
+
+        The container's record is the proof, so the result is False after a reboot.
+        """
+        state = self.state
+        is_success = state.phase is ContainerPhase.EXITED and not (state.exit_code or state.error)
+        return is_success and self._is_unsignalled()
+
+    def _is_unsignalled(self) -> bool:
+        record = self._containers.read_record(self._state.id) or {}
+        return bool(record.get(UNSIGNALLED)) and not self._was_stopped
+
+    def _record_stop(self) -> None:
+        """Call it before the stop signal, because the agent may restart before the process exits."""
+        if not self._was_stopped and (record := self._containers.read_record(self._state.id)):
+            self._containers.records.write(record | {UNSIGNALLED: False})
+        self._was_stopped = True
 
     async def begin(self, call: Coroutine[Any, Any, None]) -> None:
         """Run a create or start call. It outlives a cancellation, as it does in the engine."""
@@ -229,6 +250,10 @@ class ContainerAdapter:
     async def _stop_in_engine(self, grace_s: int) -> None:
         if self._begun is not None:
             await asyncio.wait([self._begun])  # until then, the container cannot be stopped
+        if self._watch is not None and self._state.phase is ContainerPhase.UNKNOWN and self._state.id:
+            await self.inspect()  # it may have exited while no agent ran
+        if self._state.phase is not ContainerPhase.EXITED:
+            self._record_stop()
         request = self._request = _StopRequest(
             (self._state.id, self._state.pid),
             self._containers.expect_signal(self._state.id, self._read_stop_signal()),
@@ -258,6 +283,7 @@ class ContainerAdapter:
     async def _end_processes(self, grace_s: int) -> None:
         container_id, pid = self._state.id, self._state.pid
         if self._signalled != (container_id, pid):  # some programs abort at a second stop signal
+            self._record_stop()
             await self._containers.send_signal(container_id, self._read_stop_signal())
             self._signalled = (container_id, pid)
         if await self._containers.wait_until_empty(container_id, grace_s):

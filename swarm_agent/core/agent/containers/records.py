@@ -19,6 +19,7 @@ from swarm_agent.core.objects.json_types import Json
 log = logging.getLogger(__name__)
 
 FOLDER = Path("/run/swarm-agent/containers")
+UNSIGNALLED = "Unsignalled"  # a record's key; true from the container's creation until the agent stops it
 
 
 class ContainerRecords(Protocol):

@@ -91,6 +91,7 @@ class ContainerController:
         self.endpoints: frozenset[str] = frozenset()  # ids of its network endpoints, as last seen
         self.grace_s = defaults.stop_grace(spec) / defaults.SECOND
         self.report_detail: ReportDetail = lambda _detail, _code="": None  # for the status message
+        self.report_process: Callable[[], None] = lambda: None  # it has one, but is not ready yet
         self.report_not_listening: Callable[[str], None] = lambda _message: None
         self.report_unhealthy: Callable[[bool], None] = lambda _is_unhealthy: None  # within its start timeout
         self._image = spec.image or ""
@@ -272,6 +273,7 @@ class ContainerController:
             if not state.is_alive:
                 await self._finish(state)
                 return
+            self.report_process()
             if (left_s := timeout.left_s) is None:
                 await self._check_health(state, timeout.error)
             else:
@@ -415,6 +417,10 @@ class ContainerController:
             await self._adapter.stop_unstarted(grace_s)
         self._observe(self._adapter.state)
         await self.wipe()
+
+    def has_completed_before_stop(self) -> bool:
+        """Return whether ``shutdown`` found an exit that :meth:`wait` would have reported as a success."""
+        return not (self._can_finish or self._gates) and self._adapter.has_succeeded_unstopped()
 
     @property
     def inspection(self) -> Json:

@@ -77,6 +77,7 @@ class Runner:
         self._detail = self._detail_code = ""  # about its image, or its first response
         controller.report_detail = self._set_detail
         controller.report_not_listening = lambda message: self._set_message(message, Cause.NOT_LISTENING)
+        controller.report_process = self._report_process
         controller.report_unhealthy = self._set_unhealthy
         self._changed = asyncio.Event()
         self._loop_task = asyncio.create_task(self._run(), name=f"task {controller.task.id}")
@@ -159,6 +160,9 @@ class Runner:
                 continue
             try:
                 if await self._do(step.do) and step.then is not None:
+                    if step.do is Do.SHUTDOWN and self.controller.has_completed_before_stop():
+                        self._move(TaskState.COMPLETE, "finished")
+                        continue
                     has_finished = step.then == TaskState.COMPLETE and self.controller.has_finished
                     self._move(step.then, step.message, code=Cause.FINISHED if has_finished else "")
             except TaskFailed as err:
@@ -368,6 +372,15 @@ class Runner:
         """The engine reports that the container is running. ``trouble``: what is wrong with its networks, or ""."""
         self._note(trouble)
         self._report_paths()
+
+    def _report_process(self) -> None:
+        """Report the pid of a starting task, which releases its dependents and lets names lead to it."""
+        seen = self.controller
+        if (seen.container, seen.addresses) != (self.status.container, self.status.addresses):
+            self.status = msgspec.structs.replace(
+                self.status, container=seen.container, addresses=seen.addresses
+            )
+            self._report(self.task.id, self.status)
 
     def _report_paths(self) -> None:
         seen, sent = self.controller.container, self.status.container or ContainerStatus()

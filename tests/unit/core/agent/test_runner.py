@@ -66,6 +66,9 @@ class Script:
         self.deaf = 0  # so many looks at the engine fail
         self._news = asyncio.Event()
 
+    def has_completed_before_stop(self) -> bool:
+        return False
+
     async def digest_data(self) -> None:
         self.digests_after = {"data": "empty"}
 

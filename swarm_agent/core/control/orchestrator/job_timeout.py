@@ -4,6 +4,7 @@
    each node from its first task, because a node can join long after the run began.
 2. At the deadline, each unfinished task is asked to stop, and gets a reason that marks it as timed out.
 3. Once it has stopped, it fails with that cause. Until then the run is active, so no other run overlaps it.
+   A task whose program had exited with 0 before the stop signal is complete instead.
 4. A task that has timed out is not restarted, and a replicated job starts no further task in this run.
 """
 
@@ -47,21 +48,30 @@ def stop_overdue(tx: Transaction, service: Service) -> Steps:
     for task in tx.view.tasks.by("service", service.id):
         if task.iteration != job.iteration or not live(task) or task.status.state == TaskState.COMPLETE:
             continue
-        if task.preset and tx.now < (deadline := _find_slot_start(tx, task) + limit):
+        first = find_first_attempt(service, tx.at(service.id, task.preset)) if task.preset else None
+        if first is not None and tx.now < (deadline := (first.created_at or tx.now) + limit):
             tx.wake(key, deadline)
             continue
         fail_if_stopped(tx, aim(tx, replace(task, reasons=(reason,)), TaskState.SHUTDOWN))
         yield None
 
 
-def _find_slot_start(tx: Transaction, task: Task) -> int:
-    slot = tx.at(task.service_id, task.slot_key)
-    return min(other.created_at or tx.now for other in slot if other.iteration == task.iteration)
+def find_first_attempt(service: Service, slot: list[Task]) -> Task | None:
+    """Return the task from which a global job's limit counts on its node. It must not be reaped."""
+    if service.job is None or not options(service.spec.labels).job_timeout:
+        return None
+    attempts = (task for task in slot if task.preset and task.iteration == service.job.iteration)
+    return min(attempts, key=lambda task: (not task.created_at, task.created_at), default=None)
 
 
 def fail_if_stopped(tx: Transaction, task: Task) -> None:
-    """Mark a task that has timed out as failed, once it has stopped or its node is lost."""
-    if is_stopping(task) and stopped(tx.view, task):
+    """Mark a task that has timed out as failed, once it has stopped or its node is lost.
+
+    One that has completed after all loses the reason.
+    """
+    if task.status.state == TaskState.COMPLETE and any(reason.code == REASON for reason in task.reasons):
+        tx.put(replace(task, reasons=()))
+    elif is_stopping(task) and stopped(tx.view, task):
         cause = next(reason.text for reason in task.reasons if reason.code == REASON)
         error = f"{cause}: {task.status.err}" if task.status.err else cause
         observe(

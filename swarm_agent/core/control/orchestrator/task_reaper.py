@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.core.control.orchestrator.dependencies import record_run
 from swarm_agent.core.control.orchestrator.first_failure import find_first_failure
+from swarm_agent.core.control.orchestrator.job_timeout import find_first_attempt
 from swarm_agent.core.control.orchestrator.slot import newest
 from swarm_agent.core.control.slot_volumes import find_donor
 from swarm_agent.core.control.tasks import live
@@ -33,6 +34,8 @@ def reap_slot(p: Transaction, service: Service | None, tasks: list[Task]) -> Non
     last = newest(present) if present and not any(live(t) for t in present) else None
     donor = find_donor(p.view, service.spec.task_template, tasks) if service else None
     history = [t for t in kept if t is not last and t is not donor and _is_history(service, t)]
+    if service is not None and (first_attempt := find_first_attempt(service, tasks)):
+        history = [t for t in history if t is not first_attempt]
     history.sort(key=lambda t: (t.status.timestamp, t.created_at))
     first = find_first_failure(tasks)
     history[:-1] = sorted(history[:-1], key=lambda t: t is first)

@@ -1,12 +1,19 @@
 """The label ``swarm-agent.job.timeout``, on the real controllers."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import dependencies, jobs
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import validate
-from swarm_agent.core.objects.spec.specs import Empty, Placement, ReplicatedJob, ServiceMode
+from swarm_agent.core.objects.spec.specs import (
+    Empty,
+    OrchestrationConfig,
+    Placement,
+    ReplicatedJob,
+    ServiceMode,
+)
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import explain
@@ -120,3 +127,26 @@ def test_only_a_job_can_have_a_time_limit():
     validate.asked(a_spec(mode=JOB, labels=LIMIT))
     with pytest.raises(InvalidSpec, match="only jobs can have a time limit"):
         validate.asked(a_spec(labels=LIMIT))
+
+
+@pytest.mark.parametrize("history", [0, 1, 2])
+def test_limit_of_a_global_job_outlasts_its_history(cluster, history):
+    stored = cluster.store.cluster
+    cluster.write(
+        replace(
+            stored,
+            spec=replace(
+                stored.spec, orchestration=OrchestrationConfig(task_history_retention_limit=history)
+            ),
+        )
+    )
+    job = cluster.create(a_spec(mode=GLOBAL_JOB, labels=LIMIT))
+    for _ in range(3):
+        cluster.advance(20)
+        cluster.fail(cluster.running(job)[0])
+    cluster.new_leader()
+    cluster.advance(29)
+    assert len(cluster.running(job)) == 1
+    cluster.advance(2)
+    assert is_finished(cluster, job)
+    assert len(cluster.tasks(job, live=False)) == 2

@@ -95,6 +95,7 @@ def a_node(rng: random.Random, id_: str) -> Node:
             availability=rng.choice(("active", "active", "drain")),
             labels=rng.choice(({}, {"swarm-agent.proxy": "true"})),
         ),
+        feature_level=rng.choice((14, 15, 15)),
         number=rng.choice((0, NODES.index(id_) + 1, NODES.index(id_) + 1)),
         data_addr=rng.choice(("", f"192.0.2.{NODES.index(id_)}", "198.51.100.1")),
         manager_addr=rng.choice(("", "192.0.2.1:2377", "192.0.2.9:2390")),
@@ -211,7 +212,9 @@ def a_task(rng: random.Random, id_: str) -> Task:
         status=TaskStatus(
             state=state,
             ports=picked,
-            container=rng.choice((None, ContainerStatus(container_id=rng.choice("ab") * 64))),
+            container=rng.choice(
+                (None, ContainerStatus(container_id=rng.choice("ab") * 64, pid=rng.choice((0, 7))))
+            ),
             addresses=tuple(
                 NetworkAddress(network_id=n, address=f"192.168.1.{number + 2}/24")
                 for n in NETWORKS

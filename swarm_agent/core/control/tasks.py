@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import handover
@@ -128,8 +128,27 @@ def is_ended_by_node(task: Task) -> bool:
 
 
 def moved_on(change: Change) -> bool:
-    """Whether a task was created, deleted, or changed its observed state."""
-    return change.old is None or change.new is None or change.old.status.state != change.new.status.state
+    """Whether a task was created, deleted, or changed its observed state, or got its process while it starts."""
+    old, new = change.old, change.new
+    if old is None or new is None or old.status.state != new.status.state:
+        return True
+    return new.status.state == TaskState.STARTING and _has_pid(old) != _has_pid(new)
+
+
+def _has_pid(task: Task) -> bool:
+    return task.status.container is not None and task.status.container.pid != 0
+
+
+def is_starting_with_process(view: View, task: Task) -> bool:
+    """Return whether a task's container has started, but is not ready yet.
+
+    A node reports STARTING before it calls the engine, and the pid afterwards. One with the previous release
+    reports no pid in this state, so the state alone has to do.
+    """
+    if task.status.state != TaskState.STARTING:
+        return False
+    node = view.nodes.get(task.node_id)
+    return _has_pid(task) or (node is not None and not features.is_upgraded(node.feature_level))
 
 
 def shifted(change: Change) -> bool:

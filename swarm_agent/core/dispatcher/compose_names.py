@@ -5,20 +5,24 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.usage import bare
+from swarm_agent.core.control.tasks import is_starting_with_process, live
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task, VirtualAddress
+from swarm_agent.core.store import View
 
 
 class NameRules(NamedTuple):
     includes_starting: bool = False
     own_vips: tuple[VirtualAddress, ...] = ()  # of a single replica
+    needs_own_name: bool = False  # a single replica without a virtual IP may look it up as soon as it starts
 
-    def is_starting(self, task: Task) -> bool:
-        """Return the value of ``Endpoint.starting``."""
-        is_wanted = task.desired_state <= TaskState.COMPLETE
-        return self.includes_starting and is_wanted and task.status.state == TaskState.STARTING
+    def is_starting(self, view: View, task: Task) -> bool:
+        """Return the value of ``Endpoint.starting``. Connections to a container that has not started hang."""
+        if not (self.includes_starting and live(task) and task.status.state == TaskState.STARTING):
+            return False
+        return self.needs_own_name or is_starting_with_process(view, task)
 
     def get_service_address(self, network_id: str) -> str:
         """Return the value of ``Endpoint.service_address``."""
@@ -30,4 +34,4 @@ def read_rules(service: Service | None) -> NameRules:
         return NameRules()
     is_single = defaults.is_replicated(service.spec) and defaults.replicas(service.spec) <= 1
     vips = service.endpoint.virtual_ips if is_single and service.endpoint is not None else ()
-    return NameRules(includes_starting=True, own_vips=vips)
+    return NameRules(includes_starting=True, own_vips=vips, needs_own_name=is_single and not vips)

@@ -38,6 +38,7 @@ from swarm_agent.core.network.model.view_parts import (
     network_part,
     node_part,
 )
+from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults, local_networks
@@ -411,7 +412,8 @@ class ClusterNetworkState:
             or view_fields.select_template_inputs(old) != view_fields.select_template_inputs(new)
         )
         for task in self._store.tasks.by("node", node_id):
-            if (renamed and task.networks) or view_fields.may_be_kept(task):
+            is_starting = task.status.state == TaskState.STARTING
+            if ((renamed or is_starting) and task.networks) or view_fields.may_be_kept(task):
                 self._derive_task(task)
 
     def _derive_underlay(self) -> None:
@@ -497,7 +499,7 @@ class ClusterNetworkState:
             return None
         ready = task.ready or kept(self._store, task)
         rules = compose_names.read_rules(self._store.services.get(task.service_id))
-        starting = rules.is_starting(task)
+        starting = rules.is_starting(self._store, task)
         hostnames = (
             [HOSTNAME_MARK + n for n in derive_hostnames(self._store, task)] if ready or starting else []
         )

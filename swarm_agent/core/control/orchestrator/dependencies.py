@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.names import meant, named_service
 from swarm_agent.core.control.orchestrator.restart import ended_at, restart
 from swarm_agent.core.control.revisions import same_but_placement
-from swarm_agent.core.control.tasks import at_work, live
+from swarm_agent.core.control.tasks import at_work, is_fenced, is_starting_with_process, live
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -63,10 +63,11 @@ def _unmet(view: View, service: Service, wanted: Dependency) -> str:
         met = completed(view, other) and not _was_rolled_back(other, service)
         return "" if met else f"waits for service {other.spec.name} to complete"
     if wanted.condition == "healthy":
-        met = any(t.status.state == TaskState.RUNNING and live(t) for t in tasks)
+        met = any(t.status.state == TaskState.RUNNING and live(t) and not is_fenced(view, t) for t in tasks)
         return "" if met else f"waits for service {other.spec.name} to be healthy"
-    begun = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE)
-    met = any(t.status.state in begun and t.revision_id == other.revision_id for t in tasks)
+    begun = (TaskState.RUNNING, TaskState.COMPLETE)
+    current = (t for t in tasks if t.revision_id == other.revision_id)
+    met = any(t.status.state in begun or is_starting_with_process(view, t) for t in current)
     return "" if met else f"waits for service {other.spec.name} to be started"
 
 

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.network.dns import dnswire
 from swarm_agent.core.network.model.plan import plan
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import specs
 from swarm_agent.core.objects.stored import records
@@ -15,7 +16,7 @@ STARTING, RUNNING = TaskState.STARTING, TaskState.RUNNING
 VIP, FIRST, SECOND = "10.0.2.3", "10.0.2.103", "10.0.2.104"
 
 
-def build(*states, names="compose", vip=True, desired=RUNNING, is_client=False):
+def build(*states, names="compose", vip=True, desired=RUNNING, is_client=False, pids=(7, 7), **more):
     """Service shop_db has one task in each of these states. With ``is_client``, the first is the client."""
     revision, service, task = build_service("shop_db", 3, ["own"], vip=vip, hostname="db{{.Task.Slot}}")
     spec = replace(
@@ -31,12 +32,12 @@ def build(*states, names="compose", vip=True, desired=RUNNING, is_client=False):
             node_address=f"10.240.4.{2 if is_client and not n else 3 + n}",
             networks=(records.NetworkAddress(network_id="own", address=f"10.0.2.{103 + n}/24"),),
             desired_state=desired,
-            status=records.TaskStatus(state=state),
+            status=records.TaskStatus(state=state, container=records.ContainerStatus(pid=pids[n])),
         )
         for n, state in enumerate(states)
     ]
     return build_store(
-        revision, replace(service, spec=spec), *tasks, client=None if is_client else "shop_web"
+        revision, replace(service, spec=spec), *tasks, client=None if is_client else "shop_web", **more
     )
 
 
@@ -48,6 +49,8 @@ def plan_overlay(store):
     ("states", "more", "expected"),
     [
         ((STARTING, STARTING), {}, [FIRST, SECOND]),
+        ((STARTING, STARTING), {"pids": (0, 7)}, [SECOND]),
+        ((STARTING, STARTING), {"pids": (0, 0), "node_level": features.PREVIOUS}, [FIRST, SECOND]),
         ((STARTING, RUNNING), {}, [SECOND]),
         ((STARTING, TaskState.PREPARING), {}, [FIRST]),
         ((STARTING,), {"desired": TaskState.SHUTDOWN}, []),
@@ -59,6 +62,11 @@ def test_starting_tasks_are_used_only_while_none_is_ready(resolve, states, more,
     assert sorted(plan_overlay(store).vips[VIP]) == resolve(store, "tasks.db") == expected
     assert resolve(store, "db") == [VIP]
     assert resolve(build(*states, vip=False, **more), "db") == expected
+
+
+def test_single_replica_without_a_virtual_ip_has_its_name_before_its_process(resolve):  # noqa: F811
+    assert resolve(build(STARTING, vip=False, pids=(0,)), "db") == [FIRST]
+    assert not plan_overlay(build(STARTING, pids=(0,))).vips[VIP]
 
 
 def test_host_name_of_a_starting_replica_resolves_beside_a_ready_one(resolve):  # noqa: F811

@@ -21,6 +21,7 @@ from swarm_agent.core.store import Store
 _NEW_FIELDS: dict[str, Any] = {
     "network_mounts": {},
     "unwritten_data": {},
+    "empty_volumes": (),
     "anonymous_volumes": (),
     "firewall": None,
     "tunnel_peers": (),

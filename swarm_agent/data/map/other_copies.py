@@ -144,7 +144,14 @@ def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:
 
 
 def is_reachable(view: View, name: str, copy: KeptCopy) -> bool:
-    return not lost_node(view.nodes.get(copy.node_id)) and not is_absent(view, name, copy)
+    is_missing = is_absent(view, name, copy) or is_empty(view, copy)
+    return not lost_node(view.nodes.get(copy.node_id)) and not is_missing
+
+
+def is_empty(view: View, copy: KeptCopy) -> bool:
+    """Return whether a volume of unknown age has no files, so that it is no copy of the data at all."""
+    node = view.nodes.get(copy.node_id)
+    return not get_saved_at(copy) and node is not None and copy.name in node.description.empty_volumes
 
 
 def find_partner(view: View, volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:

@@ -187,6 +187,7 @@ def switch_claims(
     replaced = volume is not None and (volume.owner != node.id or managed.is_missing(store, volume))
     rows: list[ManagedVolume | VolumeClaim] = []
     is_known = exists or all(claims.may_have_data(node, claim) for claim in chosen)
+    is_known = is_known and name not in node.description.empty_volumes
     chosen = [replace(claim, previous=(), restored=False) for claim in chosen]
     if volume and volume.lookup and not volume.epoch:  # no data is replaced
         rows.append(lookups.accept(replace(volume, owner=node.id, hostname=target.hostname)))

@@ -32,8 +32,8 @@ def format_choices(
     host = advice.name_node(view, target.id) if target else "NODE"
     scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
     command = f"swarmctl volume use {shlex.quote(claim.volume)} {host}{scope}"
-    has_copy = target is not None and target is not node and claims.may_have_data(target, claim)
-    lacking = " and ".join(describe_data(c.volume) for c in siblings if not claims.may_have_data(target, c))
+    has_copy = target is not None and target is not node and _has_data(target, claim)
+    lacking = " and ".join(describe_data(c.volume) for c in siblings if not _has_data(target, c))
     if lacking or not has_copy:  # the command switches all data of the task
         command += " --allow-empty" + (lacking and f" (this also gives up {lacking})")
     is_same_host = target is not None and target.description.hostname == claim.current.hostname
@@ -70,6 +70,11 @@ def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable
 
 def _has_rsync(node: Node) -> bool:
     return "rsync" in node.description.volume_tools
+
+
+def _has_data(node: Node | None, claim: VolumeClaim) -> bool:
+    is_empty = node is not None and claim.volume in node.description.empty_volumes
+    return claims.may_have_data(node, claim) and not is_empty
 
 
 def _list_targets(

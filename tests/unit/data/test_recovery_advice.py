@@ -252,3 +252,12 @@ def test_return_of_the_owner_is_offered_before_a_restore(world, standbys, is_off
     world.lose("n1")
     text = advice.format_recovery(world.store, world.record("a", "n1", standbys, lost_at=world.now))
     assert text.startswith("to keep its latest writes, bring n1 back; ") == is_offered
+
+
+@pytest.mark.parametrize("empty", [(), ("a",)])
+def test_empty_volume_of_unknown_age_is_not_offered(world, empty):
+    world.declare("db", "a", BACKUP)
+    world.lose("n1")
+    volume = world.record("a", "n1", {}, lost_at=world.now)
+    world.describe("n2", volumes=("a",), empty_volumes=empty)
+    assert ("--copy a" in advice.format_recovery(world.store, volume)) == (not empty)

@@ -244,6 +244,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     network_mounts: dict[str, bool] = {}
     # Feature level 15. The digests of the volumes and host paths that are still as they were before a task.
     unwritten_data: dict[str, str] = {}
+    empty_volumes: tuple[str, ...] = ()  # feature level 15; only those that no task uses
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
     firewall: HostFirewall | None = None  # feature level 15
     # Feature level 15. While encryption is pending, the numbers of the nodes with a recent handshake.

@@ -13,6 +13,9 @@ def match_copies(
     view: View, volume: ManagedVolume, wanted: str, node_id: str, *, alone: bool, whole_group: bool = False
 ) -> dict[str, KeptCopy]:
     """A copy for each volume of the task or group, all on one node and from one instant. Raises UserError."""
+    for copy in (one.source for one in other_copies.list_all(view, volume.id)):
+        if (copy.id, copy.node_id) == (wanted, node_id):
+            _check_has_data(view, copy)
     kept, unrecorded = (
         {c.node_id: c for c in copies if c.id == wanted and node_id in ("", c.node_id)}
         for copies in (other_copies.list_restorable(view, volume), other_copies.list_unrecorded(view, volume))
@@ -38,4 +41,14 @@ def match_copies(
                 f"node {host} has no copy of volume {name} from the same time as {wanted}: {remedy}"
             )
         matched[name] = partner
+    for copy in matched.values():
+        _check_has_data(view, copy)
     return matched
+
+
+def _check_has_data(view: View, copy: KeptCopy) -> None:
+    if other_copies.is_empty(view, copy):
+        raise FailedPrecondition(
+            f"volume {copy.name} on {managed.get_hostname(view, copy.node_id)} is empty, so it is no copy of "
+            "the data: restore a backup instead, or see swarmctl doctor for the other ways"
+        )

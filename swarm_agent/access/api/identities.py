@@ -12,6 +12,7 @@ from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.views import time_text
+from swarm_agent.core.api.write_keys import KEY_HEADER
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import (
@@ -168,7 +169,9 @@ async def issue(backend: Backend, request: Request, wanted: str) -> Response:
     if not keys.is_host(host):
         raise HttpError(400, f"Host {host[:80]!r} is neither a host name nor an IP address")
     port, server_ca = backend.describe_tls_port(host)
-    response = await at_leader(backend, request, IssueCertificate(wanted, given.csr.encode(), host))
+    response = await at_leader(
+        backend, request, IssueCertificate(wanted, given.csr.encode(), host), request.header(KEY_HEADER)
+    )
     if response.status >= 400:
         return response
     certificate, client_ca, fingerprint = msgspec.json.decode(response.body, type=tuple[str, str, str])

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.access.identities import changes, keys
 from swarm_agent.access.identities.authentication import get_trust
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.ca.client_credentials import compute_fingerprint
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import (
@@ -56,13 +57,19 @@ async def issue(backend: Leader, command: IssueCertificate) -> Response:
             trust = replace(trust, ca_cert=ca_cert, ca_key=ca_key)
         change = changes.add_certificate(store, identity, trust, fingerprint, command.host, backend.now())
         certificate = keys.sign_client(trust, identity.id, key, backend.certificates)
+        set_result(
+            backend, response := json_response((certificate.decode(), trust.ca_cert.decode(), fingerprint))
+        )
         if (await backend.propose((Group("identities", change.writes),))).accepted[0]:
-            return json_response((certificate.decode(), trust.ca_cert.decode(), fingerprint))
+            return response
 
 
 async def _commit(backend: Leader, decide: Callable[[], changes.IdentityChange]) -> Response:
     await backend.read_barrier()  # a deposed leader must not report a revocation as unnecessary
     while True:
         change = decide()
+        set_result(
+            backend, response := json_response({"Changes": change.changes, "Warnings": change.warnings})
+        )
         if not change.writes or (await backend.propose((Group("identities", change.writes),))).accepted[0]:
-            return json_response({"Changes": change.changes, "Warnings": change.warnings})
+            return response

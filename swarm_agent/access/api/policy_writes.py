@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable, Mapping
 from swarm_agent.access.policy.admission import describe_violations
 from swarm_agent.access.policy.audit import audit_policies
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.http.server import Response, json_response
+from swarm_agent.core.api.leader.writes import set_result
+from swarm_agent.core.http.server import Response, error_response, json_response
 from swarm_agent.core.objects.commands import SetPolicies
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.stored.identity_records import Identity
@@ -28,6 +29,8 @@ async def set_(backend: Leader, command: SetPolicies, *, list_violations: Policy
             raise NotFound(f"stack {stack} has no policy")
     wanted = {**dict.fromkeys(before if command.replace else ()), **command.policies}
     changed = {stack: spec for stack, spec in wanted.items() if spec != before.get(stack)}
+    verbs = {stack: "removed" if spec is None else "changed" for stack, spec in changed.items()}
+    changes = [f"policy of stack {s} {verbs[s] if s in before else 'created'}" for s in sorted(changed)]
     while True:
         view = _draft(store, changed)
         audit = audit_policies(view, [stack for stack, spec in changed.items() if spec is not None])
@@ -36,6 +39,9 @@ async def set_(backend: Leader, command: SetPolicies, *, list_violations: Policy
         _check(audit.violations)
         for service in audit.services:
             view.put(service)
+        set_result(
+            backend, json_response({"Changes": changes, "Warnings": list(dict.fromkeys(audit.warnings))})
+        )
         if await _commit(backend, view):
             break
     if new := [stack for stack in changed if stack not in before and get_policy(store, stack)]:
@@ -49,8 +55,6 @@ async def set_(backend: Leader, command: SetPolicies, *, list_violations: Policy
         for stack in identity.stacks
         if identity.role == "deployer" and stack in changed and changed[stack] is None
     )
-    verbs = {stack: "removed" if spec is None else "changed" for stack, spec in changed.items()}
-    changes = [f"policy of stack {s} {verbs[s] if s in before else 'created'}" for s in sorted(changed)]
     return json_response({"Changes": changes, "Warnings": list(dict.fromkeys(audit.warnings))})
 
 
@@ -65,6 +69,8 @@ async def _audit_again(backend: Leader, stacks: list[str]) -> list[str]:
         view = _draft(backend.store, dict.fromkeys(stacks if audit.violations else ()))
         for service in () if audit.violations else audit.services:
             view.put(service)
+        if audit.violations:
+            set_result(backend, error_response(_make_refusal(audit.violations)))
         if await _commit(backend, view):
             _check(audit.violations)
             return audit.warnings
@@ -89,8 +95,10 @@ async def _commit(backend: Leader, view: PendingView) -> bool:
 
 def _check(violations: list[str]) -> None:
     if violations:
-        raise FailedPrecondition(
-            describe_violations(
-                "no policy was changed, because existing objects would violate it", violations
-            )
-        )
+        raise _make_refusal(violations)
+
+
+def _make_refusal(violations: list[str]) -> FailedPrecondition:
+    return FailedPrecondition(
+        describe_violations("no policy was changed, because existing objects would violate it", violations)
+    )

@@ -6,14 +6,20 @@ import re
 from typing import Any
 from urllib.parse import urlsplit
 
-from swarm_agent.core.api import versions
+from swarm_agent.core.api import versions, write_keys
 from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.extensions import ServePath
-from swarm_agent.core.api.readiness import current, must_be_manager, wait_for_start, without_leader
+from swarm_agent.core.api.readiness import (
+    current,
+    is_managing,
+    must_be_manager,
+    wait_for_start,
+    without_leader,
+)
 from swarm_agent.core.api.routing import ApiRoute, Where
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.proxy import pass_through
-from swarm_agent.core.http.server import HANDED_OVER, HttpError, Request, error_response
+from swarm_agent.core.http.server import HANDED_OVER, HttpError, Request, Response, error_response
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import DryRun
 from swarm_agent.core.objects.errors import SwarmError
@@ -38,7 +44,7 @@ def _refuse_other_sites(request: Request) -> None:
 async def _execute(backend: Reader, request: Request, command: Any) -> Any:
     from swarm_agent.core.api.leader.execute import at_leader  # noqa: PLC0415
 
-    return await at_leader(backend, request, command)
+    return await at_leader(backend, request, command, request.header(write_keys.KEY_HEADER))
 
 
 class Api:
@@ -49,6 +55,13 @@ class Api:
         self._guard: ServePath | None = None
 
     async def handle(self, request: Request) -> Any:
+        answer = await self._serve(request)
+        if isinstance(answer, Response) and answer.status < 400 and is_managing(self._backend):
+            headers = (*answer.headers, *write_keys.list_index_header(self._backend.store))
+            return Response(answer.status, answer.body, headers)
+        return answer
+
+    async def _serve(self, request: Request) -> Any:
         _refuse_other_sites(request)
         match = _VERSION.fullmatch(request.path)
         path = match[2] if match else request.path

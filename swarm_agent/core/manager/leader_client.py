@@ -12,8 +12,16 @@ from swarm_agent.core.ca.join_server import Issued, IssueRequest, ReissueRequest
 from swarm_agent.core.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.core.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.core.manager.rpc_handlers import Execute
-from swarm_agent.core.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
-from swarm_agent.core.rpc.grpc import Client, NotTaken, Redirect, Rpc
+from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.errors import (
+    NodeRemoved,
+    NoLeader,
+    NotLeading,
+    SwarmError,
+    Unavailable,
+    UserError,
+)
+from swarm_agent.core.rpc.grpc import Call, Client, NotTaken, Redirect, Rpc
 from swarm_agent.core.rpc.messages import (
     CommandReply,
     ForNode,
@@ -29,6 +37,19 @@ from swarm_agent.core.rpc.messages import (
     UsageResponse,
 )
 from swarm_agent.core.system import slowness
+
+
+async def _read_reply(call: Call) -> CommandReply:
+    try:
+        await call.connected()
+        reply: CommandReply = await call.read()
+    except (Redirect, NotTaken, UserError, NoLeader):  # the command has not begun
+        raise
+    except SwarmError as err:
+        raise Unavailable(f"the leader has not responded, so the outcome is unknown: {err}").with_cause(
+            Cause.OUTCOME_UNKNOWN
+        ) from err
+    return reply
 
 
 class LeaderClient:
@@ -98,8 +119,8 @@ class LeaderClient:
     async def execute(self, order: Order) -> CommandReply:
         """Have the leader carry out a command; returns its reply.
 
-        Until a leader accepts the command, it is offered again, to whichever manager leads by then. Once accepted it is never sent again: the
-        outcome is what the leader replies, or unknown.
+        Until a leader accepts the command, it is offered again, to whichever manager leads by then. Only the client can repeat it after that,
+        so a lost reply has the cause ``OUTCOME_UNKNOWN``.
         """
         deadline = asyncio.get_running_loop().time() + LEADER_WAIT_S * slowness.get_factor()
         while True:
@@ -107,15 +128,12 @@ class LeaderClient:
                 if await self.addr() == self._replica.settings.rpc_addr:
                     return await self._execute(order)
                 call = (await self.client()).download("Execute", order)
-                await call.connected()
-                reply: CommandReply = await call.read()
+                return await _read_reply(call)
             except (Redirect, NotTaken, NotLeading):
                 if asyncio.get_running_loop().time() > deadline:
                     self._require_valid_root()
                     raise
                 await asyncio.sleep(0.02)
-            else:
-                return reply
 
     async def health(self) -> dict[str, ManagerHealth]:
         """``Replica.health`` as the leader sees it, or as this manager does if the leader cannot be asked."""

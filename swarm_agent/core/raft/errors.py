@@ -28,6 +28,8 @@ class ReadTimedOut(NotLeader):
 class OutcomeUnknown(Unavailable):
     """Leadership was lost with the entry in the log: the next leader may commit it or drop it."""
 
+    cause_code = Cause.OUTCOME_UNKNOWN
+
     def __init__(self) -> None:
         super().__init__(
             "leadership was lost before the outcome was known; check the state before trying again"

@@ -18,6 +18,7 @@ from swarm_agent.core.objects.stored.identity_records import ClientCredential
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.path_records import PathState, PathSurvey
 from swarm_agent.core.objects.stored.pool_records import ExpectedSnapshots
+from swarm_agent.core.objects.stored.receipt_records import WriteKey
 from swarm_agent.core.objects.stored.records import Node, NodeDescription, Revision, Task, TaskStatus
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 
@@ -404,6 +405,7 @@ class Order(msgspec.Struct, frozen=True):
     by: str
     credential: ClientCredential | None = None  # of an identity; the leader checks it again
     account: str = ""  # as in ``DeploymentAuthor``
+    key: WriteKey | None = None  # level 15
 
 
 class CommandReply(msgspec.Struct, frozen=True):

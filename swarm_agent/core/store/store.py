@@ -21,6 +21,7 @@ from swarm_agent.core.objects.stored.certificate_records import (
 )
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.notification_records import NOTIFICATIONS_ID, Notifications
+from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
 from swarm_agent.core.objects.stored.records import (
     Attachment,
     Cluster,
@@ -38,7 +39,7 @@ from swarm_agent.core.objects.stored.records import (
     VolumeClaim,
 )
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.store import staging
+from swarm_agent.core.store import receipts, staging
 from swarm_agent.core.store.derived import DerivedValues
 from swarm_agent.core.store.pending_view import PendingView
 from swarm_agent.core.store.replay import StateReader
@@ -281,6 +282,8 @@ class Store:
             used = {id_ for group in entry.groups for id_ in group.parts}
             done = [p.id for p in parts.values() if p.id in used or p.created_at + staging.LIFETIME < now]
             changes.extend(Change(self.tables[GroupPart].delete(id_), None) for id_ in done)
+        if (table := self.tables[WriteReceipt]).rows:
+            changes.extend(Change(*pair) for pair in receipts.trim(table, now))
         self.index = index
         return ApplyResult(index, accepted), changes
 

@@ -21,6 +21,7 @@ from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.notification_records import Notifications
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
+from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
 from swarm_agent.core.objects.stored.records import (
     Attachment,
     Cluster,
@@ -89,6 +90,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
         "place": attrgetter("data", "slot", "node"),
     },
     GroupPart: {},
+    WriteReceipt: {},
 }
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve, the_cluster
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.http.server import Response, json_response
@@ -41,6 +42,7 @@ async def change_departures(backend: Leader, command: ChangeDepartures) -> Respo
         if changed and (obstacles := requests.list_refusals(plan, changed)):
             raise FailedPrecondition("no node was removed:\n" + "\n".join(obstacles))
         response = _show(backend, plan, changed, is_stored=not changed)
+        set_result(backend, response)
         if not changed or await _put_nodes(backend, changed):
             return response
 
@@ -97,6 +99,10 @@ async def _cancel_departures(backend: Leader, request: DepartureRequest) -> Resp
         named = [node for node, _ in _resolve_all(backend, request)]
         nodes = {node.id: node for node in (named if request.modes else backend.store.nodes.all())}
         changed = [requests.cancel(node) for node in nodes.values() if node.departure]
+        left = plan_departures(
+            backend.store, backend.controllers.usage, backend.now(), backend.new_id, changed
+        )
+        set_result(backend, _show(backend, left, changed, is_stored=True))
         if not changed or await _put_nodes(backend, changed):
             return _show(backend, _plan(backend, []), changed, is_stored=True)
 

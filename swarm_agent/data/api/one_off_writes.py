@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import service_rows
-from swarm_agent.core.api.leader.writes import get_author
+from swarm_agent.core.api.leader.writes import get_author, set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.slot_volumes import sketch_task
 from swarm_agent.core.control.tasks import live
@@ -64,8 +64,9 @@ async def create(backend: Leader, command: CreateOneOff) -> Response:
         writes = (Put(revision, 0), Put(replace(job, one_off=one_off), 0), Put(task, 0))
         program = (command.entrypoint or command.args)[0][:SHOWN]  # its arguments may hold secrets
         did = f"ran {program} in a one-off task of service {source.spec.name}"
+        set_result(backend, response := json_response({"ID": id_, "Warnings": draft.warnings}, 201))
         if (await backend.propose((Group(id_, writes),), did=did)).accepted[0]:
-            return json_response({"ID": id_, "Warnings": draft.warnings}, 201)
+            return response
 
 
 async def renew(backend: Leader, command: RenewOneOff) -> Response:
@@ -76,6 +77,7 @@ async def renew(backend: Leader, command: RenewOneOff) -> Response:
         if not command.start or task.desired_state != TaskState.READY:
             return json_response(_describe(backend.store, task))
         started = Put(replace(task, desired_state=TaskState.COMPLETE), task.version)
+        set_result(backend, json_response(_describe(backend.store, task)))
         await backend.propose((Group(task.service_id, (started,)),))
 
 

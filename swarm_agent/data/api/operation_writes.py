@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader, Reader, get_unscoped
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Response, json_response
@@ -45,6 +46,7 @@ async def start(backend: Leader, command: StartVolumeOperation) -> Response:
         return json_response(msgspec.to_builtins(await _move_stack(backend, command, id_)))
     while (changed := _plan(backend, command, id_)) and not command.dry_run:
         writes = tuple(Put(volume, volume.version) for volume in changed)
+        set_result(backend, json_response(show_started(backend.store, command, changed)))
         if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
             break
     return json_response(msgspec.to_builtins(show_started(backend.store, command, changed)))
@@ -74,16 +76,18 @@ async def _move_stack(backend: Leader, command: StartVolumeOperation, id_: str) 
         changed = stack_data.plan_move(store, usage, planner, data.common, target)
         writes = tuple(Put(volume, volume.version) for volume in changed)
         group = Group(f"volumes/{command.stack}", writes)
+        moving = changed or stack_data.list_arriving(store, data.common)
+        names = [volume.id for volume in moving]
+        shown = StackMovedView(
+            id=next((one.operation.id for one in moving if one.operation), ""),
+            changed=bool(changed),
+            volumes=names,
+            node=managed.get_hostname(store, target.id),
+            left=stack_data.list_left(data, target.id, names),
+        )
+        set_result(backend, json_response(shown))
         if not changed or command.dry_run or (await backend.propose((group,))).accepted[0]:
-            moving = changed or stack_data.list_arriving(store, data.common)
-            names = [volume.id for volume in moving]
-            return StackMovedView(
-                id=next((one.operation.id for one in moving if one.operation), ""),
-                changed=bool(changed),
-                volumes=names,
-                node=managed.get_hostname(store, target.id),
-                left=stack_data.list_left(data, target.id, names),
-            )
+            return shown
     left = stack_data.list_left(_survey_stack(backend.store, command.stack), "", ())
     return StackMovedView(id="", changed=False, volumes=[], node="", left=left)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import GiveUpData, SelectVolumeCopy
@@ -33,11 +33,13 @@ async def select_copy(backend: Leader, command: SelectVolumeCopy) -> Response:
             changed[:] = selection.accept_copies(store, selected)
         return [Put(row, row.version) for row in (*changed, *list_switched(store, changed, store.now))]
 
+    def respond() -> Response:
+        claims = [one for one in changed if isinstance(one, VolumeClaim) and one.volume == command.volume]
+        return json_response(msgspec.to_builtins([show_claim(store, one) for one in claims]))
+
+    set_result(backend, respond)
     await write_until(backend, f"volume/{command.volume}", decide)
-    shown = [
-        show_claim(store, c) for c in changed if isinstance(c, VolumeClaim) and c.volume == command.volume
-    ]
-    return json_response(msgspec.to_builtins(shown))
+    return respond()
 
 
 async def give_up(backend: Leader, command: GiveUpData) -> Response:
@@ -47,5 +49,6 @@ async def give_up(backend: Leader, command: GiveUpData) -> Response:
         rows = giving_up.give_up(backend.store, command.names, backend.controllers.extensions.filters)
         return [Put(row, row.version) for row in rows]
 
+    set_result(backend, Response(204))
     await write_until(backend, "lost data", decide)
     return Response(204)

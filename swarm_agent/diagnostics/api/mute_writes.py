@@ -8,7 +8,7 @@ import msgspec
 
 from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.api.resolve import the_cluster
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import MuteFinding, UnmuteFinding
@@ -34,8 +34,9 @@ async def mute(backend: Leader, command: MuteFinding) -> Response:
             f"there is nothing to mute, because no finding matches {chosen}. swarmctl doctor --all lists "
             "the findings with their codes"
         )
+    set_result(backend, response := json_response([views.mute(one) for one in new.values()]))
     await _write(backend, lambda old: {**old, **new})
-    return json_response([views.mute(one) for one in new.values()])
+    return response
 
 
 async def unmute(backend: Leader, command: UnmuteFinding) -> Response:
@@ -47,6 +48,7 @@ async def unmute(backend: Leader, command: UnmuteFinding) -> Response:
             raise NotFound(f"{chosen} is not muted. swarmctl doctor muted lists the muted findings")
         return left
 
+    set_result(backend, Response(204))
     await _write(backend, without)
     return Response(204)
 

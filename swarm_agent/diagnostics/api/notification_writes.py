@@ -7,6 +7,7 @@ import asyncio
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.writes import mark_resumable, set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import (
@@ -44,8 +45,9 @@ async def configure(backend: Leader, command: ConfigureNotifications) -> Respons
         write = (
             Put(wanted, wanted.version) if wanted.urls else Delete("notifications", wanted.id, wanted.version)
         )
+        set_result(backend, response := json_response(NotificationsChangedView(changes)))
         if not changes or (await backend.propose((Group(wanted.id, (write,)),))).accepted[0]:
-            return json_response(NotificationsChangedView(changes))
+            return response
 
 
 async def silence(backend: Leader, command: SilenceNotifications) -> Response:
@@ -60,8 +62,9 @@ async def silence(backend: Leader, command: SilenceNotifications) -> Response:
     while (stored := backend.store.notifications) is not None:
         wanted = settings.silence(stored, command, backend.now())
         group = Group(wanted.id, (Put(wanted, stored.version),))
+        set_result(backend, response := json_response(list_silences(wanted, backend.now())))
         if wanted == stored or (await backend.propose((group,))).accepted[0]:
-            return json_response(list_silences(wanted, backend.now()))
+            return response
     return json_response([])
 
 
@@ -79,5 +82,6 @@ async def send_test(backend: Leader, command: SendTestNotification) -> Response:
         error = await context.transmit(Transmission("ping", url) if name == HEARTBEAT else request)
         return NotificationTestView(name, error)
 
+    mark_resumable(backend)
     chosen = [test(name, url) for name, url in stored.urls.items() if command.receiver in ("", name)]
     return json_response(await asyncio.gather(*chosen))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import ConfigureAcme, ConfigureFronts, RenewCertificate
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
@@ -31,8 +32,9 @@ async def configure(backend: Leader, command: ConfigureAcme) -> Response:
         if command.settings is not None:
             account = settings.configure(stored.acme, command.settings, backend.certificates, backend.now())
         group = Group(stored.id, (Put(replace(stored, acme=account), stored.version),))
+        set_result(backend, response := json_response(AcmeChangedView(changes)))
         if not changes or (await backend.propose((group,))).accepted[0]:
-            return json_response(AcmeChangedView(changes))
+            return response
 
 
 async def configure_fronts(backend: Leader, command: ConfigureFronts) -> Response:
@@ -48,8 +50,10 @@ async def configure_fronts(backend: Leader, command: ConfigureFronts) -> Respons
             f"trusted front {one} {'added' if one in after else 'removed'}" for one in sorted(before ^ after)
         ]
         group = Group(stored.id, (Put(replace(stored, fronts=new if after else None), stored.version),))
+        response = json_response(FrontsChangedView(changes, list_front_warnings(backend.store, new)))
+        set_result(backend, response)
         if not changes or (await backend.propose((group,))).accepted[0]:
-            return json_response(FrontsChangedView(changes, list_front_warnings(backend.store, new)))
+            return response
 
 
 def _describe_fronts(fronts: TrustedFronts) -> set[str]:
@@ -73,5 +77,6 @@ async def renew(backend: Leader, command: RenewCertificate) -> Response:
             )
         record = store.certificates.get(host) or SiteCertificate(id=host)
         group = Group(host, (Put(outcomes.request_renewal(record, backend.now()), record.version),))
+        set_result(backend, Response(204))
         if (await backend.propose((group,))).accepted[0]:
             return Response(204)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.commands import CommitImage, ExpireImages, RemoveImage, ReportImageCopy
 from swarm_agent.core.objects.images import is_uploaded
@@ -67,9 +67,8 @@ async def commit(backend: Leader, command: CommitImage) -> Response:
         others = [other for other in store.images.by("name", name) if other.id != image.id]
         return [*(_untag(other, {tag}) for other in others), Put(image, old.version if old else 0)]
 
-    await write_until(backend, f"image/{given.id}", decide)
-    return json_response(
-        ImagePushedView(
+    def respond() -> Response:
+        shown = ImagePushedView(
             name=name,
             digest=image.digest,
             reference=f"{name}@{image.digest}",
@@ -78,7 +77,11 @@ async def commit(backend: Leader, command: CommitImage) -> Response:
             holders=list_hostnames(store, image),
             changed=changed,
         )
-    )
+        return json_response(shown)
+
+    set_result(backend, respond)
+    await write_until(backend, f"image/{given.id}", decide)
+    return respond()
 
 
 async def remove(backend: Leader, command: RemoveImage) -> Response:
@@ -112,6 +115,7 @@ async def remove(backend: Leader, command: RemoveImage) -> Response:
             raise HttpError(409, blocker or kept)
         return [_untag(image, {name.rpartition(":")[2] for name in names})]
 
+    set_result(backend, lambda: json_response(result))
     await write_until(backend, f"image/{wanted}", decide)
     return json_response(result)
 

@@ -14,6 +14,7 @@ from swarm_agent.access.identities.authentication import AccessRefused
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.query import flag
+from swarm_agent.core.api.write_keys import KEY_HEADER
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.commands import CommitImage, RemoveImage
@@ -134,7 +135,7 @@ async def commit(backend: Reader, request: Request) -> Response:
         missing = _list_progress(err.blobs, await open_images(backend).survey(err.blobs))
         return json_response({"message": str(err), "Missing": missing}, err.http_status)
     image = msgspec.structs.replace(image, built=image.built or flag(request, "built"), inputs=inputs)
-    return await at_leader(backend, request, CommitImage(image, tag))
+    return await at_leader(backend, request, CommitImage(image, tag), request.header(KEY_HEADER))
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveImage:  # noqa: ARG001

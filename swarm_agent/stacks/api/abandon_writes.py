@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader, Reader
 from swarm_agent.core.api.leader.service_rows import check_changeable
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import host_name
 from swarm_agent.core.control.changes import DeclaredService
@@ -51,14 +52,19 @@ async def abandon(backend: Leader, command: AbandonRun) -> Response:
         changed = _mark(store, service, backend.now())
         if changed is None or changed == service:
             break
+        set_result(backend, _respond(store, service, is_abandoned=True))
         if (await backend.propose((Group(service.id, (Put(changed, service.version),)),))).accepted[0]:
             break
+    return _respond(store, service, is_abandoned=changed is not None)
+
+
+def _respond(store: View, service: Service, *, is_abandoned: bool) -> Response:
     started = [
         StartedTaskView(id=task.id, node=host_name(store, task.node_id))
         for task in _list_started(store, service)
     ]
     is_complete = dependencies.completed(store, service)
-    return json_response(AbandonedView(abandoned=changed is not None, completed=is_complete, started=started))
+    return json_response(AbandonedView(abandoned=is_abandoned, completed=is_complete, started=started))
 
 
 def check_update(view: View, change: DeclaredService) -> None:

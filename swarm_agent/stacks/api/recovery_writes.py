@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.core.api.backend import Leader, Reader
 from swarm_agent.core.api.leader.retry_writes import retry_slots
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.changes import ServiceTransition
@@ -27,6 +28,7 @@ async def recover(backend: Leader, command: RecoverService) -> Response:
     while marked := mark(backend, resolve(backend.store, Service, command.service), backend.now()):
         if command.dry_run:
             break
+        set_result(backend, json_response({"Recovered": True}))
         if (await backend.propose((Group(marked.id, (Put(marked, marked.version),)),))).accepted[0]:
             await retry_slots(backend, marked)
             break

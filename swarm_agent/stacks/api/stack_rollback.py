@@ -5,13 +5,12 @@ from __future__ import annotations
 import logging
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import run_surveys
+from swarm_agent.core.api.leader.writes import run_surveys, set_result
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
-from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import Group, Put
 from swarm_agent.stacks.api.plans import MAX_TASKS
@@ -30,12 +29,12 @@ async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     if command.dry_run or not command.fingerprint:  # with a fingerprint, the client has seen the preview
         draft = _prepare(backend, command)[0]
         live = await survey_live_files(backend, command.name, draft, is_rollback=True)
-    response = await _try_rollback(backend, command)
+    response = await _try_rollback(backend, command, live)
     if response is None:
         async with backend.hold_services():
-            while (response := await _try_rollback(backend, command)) is None:
+            while (response := await _try_rollback(backend, command, live)) is None:
                 pass
-    return json_response(live.add_to(response))
+    return response
 
 
 def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, str]:
@@ -66,15 +65,16 @@ def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, 
     return draft, target.number, fingerprint
 
 
-async def _try_rollback(backend: Leader, command: RollBackStack) -> Json | None:
+async def _try_rollback(backend: Leader, command: RollBackStack, live: LiveFiles) -> Response | None:
     """Return None if somebody else changed the stack first."""
     draft, number, fingerprint = _prepare(backend, command)
     if command.dry_run:
         placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
         preview = {**draft.describe(placements), "To": number, "Fingerprint": fingerprint}
         await run_surveys(backend, (service.spec for service, _ in draft.services))
-        return preview
-    return {**draft.describe({}), "To": number} if await draft.commit() else None
+        return json_response(live.add_to(preview))
+    set_result(backend, response := json_response(live.add_to({**draft.describe({}), "To": number})))
+    return response if await draft.commit() else None
 
 
 async def finish(backend: Leader, command: FinishDeployment) -> Response:

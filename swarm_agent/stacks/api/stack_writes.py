@@ -9,7 +9,7 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import network_writes, retry_writes
 from swarm_agent.core.api.leader.attachment_writes import release_networks
 from swarm_agent.core.api.leader.secret_writes import removal
-from swarm_agent.core.api.leader.writes import run_surveys
+from swarm_agent.core.api.leader.writes import run_surveys, set_result
 from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack
@@ -91,6 +91,7 @@ async def _apply(
     if command.dry_run:
         _check_uploaded(backend, draft)
         return respond(draft, await _describe_plan(backend, draft, command))
+    set_result(backend, lambda: respond(draft, draft.describe({})))
     if not await draft.commit():
         async with backend.hold_services():
             while not await (draft := prepare()).commit():
@@ -180,11 +181,7 @@ async def remove(backend: Leader, command: RemoveStack) -> Response:
         writes += release_networks(store, {row.id for row in gone})
         if stack is not None:
             writes.append(Delete("stack", stack.id, stack.version))
-        result = await backend.propose((Group(f"stack/{name}", tuple(writes)),))
-        if result.accepted[0]:
-            return json_response(
-                {
-                    "Removed": [f"{type(row).__name__.lower()} {row.spec.name}" for row in gone],
-                    "Warnings": kept,
-                }
-            )
+        removed = [f"{type(row).__name__.lower()} {row.spec.name}" for row in gone]
+        set_result(backend, response := json_response({"Removed": removed, "Warnings": kept}))
+        if (await backend.propose((Group(f"stack/{name}", tuple(writes)),))).accepted[0]:
+            return response

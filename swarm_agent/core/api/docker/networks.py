@@ -29,6 +29,7 @@ from swarm_agent.core.api.name_patterns import find_matching
 from swarm_agent.core.api.query import flag, given_id
 from swarm_agent.core.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
 from swarm_agent.core.api.resolve import resolve_as_docker
+from swarm_agent.core.api.write_keys import KEY_HEADER, recall
 from swarm_agent.core.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response, json_response
 from swarm_agent.core.network.host.engine_networks import DRIVER, name_of
@@ -198,7 +199,9 @@ async def create(backend: Backend, request: Request) -> Response:
         )
         return Response(answer.status, answer.body, kept)
     await must_be_manager(backend, 403 if backend.state in ("active", "inactive") else 500)
-    return await at_leader(backend, request, CreateNetwork(_parse_spec(raw), given_id(request)))
+    return await at_leader(
+        backend, request, CreateNetwork(_parse_spec(raw), given_id(request)), request.header(KEY_HEADER)
+    )
 
 
 def _check_name_is_free(backend: Backend, raw: Any) -> None:
@@ -234,12 +237,14 @@ async def remove(backend: Backend, request: Request, wanted: str) -> Any:
 
     stale: tuple[tuple[str, str], ...] = ()
     if is_managing(backend):
-        stale = await _current(backend)
+        stale, key = await _current(backend), request.header(KEY_HEADER)
         found = await _of_the_swarm(backend, request, wanted)
         if found is not None:
             if backend.attachments is not None:
                 await backend.attachments.flush()
-            return await at_leader(backend, request, RemoveNetwork(found.id))
+            return await at_leader(backend, request, RemoveNetwork(found.id), key)
+        if (first := await recall(backend, request, key)) is not None:
+            return first
     elif backend.network_view() is None:  # this host is in no swarm
         return await _by_engine(backend, request)
     if await engine_network(backend, wanted) is None:
@@ -263,7 +268,7 @@ async def prune(backend: Backend, request: Request) -> Response:
         found: dict[str, Any] = await backend.engine.call("POST", "/networks/prune", query=query)
         gone = list(found.get("NetworksDeleted") or ())
     if is_managing(backend):
-        answer = await at_leader(backend, request, filters)
+        answer = await at_leader(backend, request, filters, request.header(KEY_HEADER))
         if answer.status != 200:
             return answer
         gone = [*(parse_json(answer.body)["NetworksDeleted"] or ()), *gone]

@@ -23,13 +23,16 @@ from swarm_agent.core.api.leader import (
     swarm_writes,
 )
 from swarm_agent.core.api.leader.dry_runs import DryRunLeader
+from swarm_agent.core.api.leader.repetition import WriteAttempt
 from swarm_agent.core.api.leader.writes import ActingLeader
 from swarm_agent.core.api.local_accounts import find_account
+from swarm_agent.core.api.write_keys import read_key
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.commands import AnyCommand
 from swarm_agent.core.objects.errors import NotLeading, SwarmError
-from swarm_agent.core.objects.stored.identity_records import ClientCredential
+from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity
+from swarm_agent.core.objects.stored.receipt_records import WriteKey
 from swarm_agent.core.objects.stored.records import Config, Secret
 from swarm_agent.core.rpc.messages import CommandReply, Order
 
@@ -86,37 +89,52 @@ def run_dry(backend: DryRunLeader, command: AnyCommand) -> Awaitable[Response]:
 
 
 async def _carry_out(backend: Backend, order: Order) -> Response:
-    command, identity = order.command, None
+    identity = None
     added = backend.extensions.api.load_manager()
     if order.credential is not None:
         identity = added.require_authorizer().authenticate(backend.store, order.credential, backend.now())
+    attempt = WriteAttempt(backend, None if isinstance(order.command, commands.DryRun) else order.key)
+    return await attempt.run(lambda: _run_as(backend, order, identity, attempt))
+
+
+async def _run_as(
+    backend: Backend, order: Order, identity: Identity | None, attempt: WriteAttempt
+) -> Response:
+    command, added = order.command, backend.extensions.api.load_manager()
     check_space(backend.store, command)
     if identity is None or identity.is_admin:
-        return await ActingLeader(backend, order.by, account=order.account).run(_run, command)
+        return await ActingLeader(backend, attempt, order.by, account=order.account).run(_run, command)
     authorizer = added.require_authorizer()
     if answer := added.questions.get(type(command)):
         return await answer(authorizer.scope(backend, identity), command)
     authorizer.check_command(backend.store, identity, command)
-    return await ActingLeader(backend, order.by, identity).run(_run, command)
+    return await ActingLeader(backend, attempt, order.by, identity).run(_run, command)
 
 
-async def at_leader(backend: Reader, request: Request, command: AnyCommand) -> Response:
+async def at_leader(backend: Reader, request: Request, command: AnyCommand, key: str = "") -> Response:
     """Have the leader, which may be this manager, carry out the command that a client's request asks for.
+
+    ``key``: the request's idempotency key. Only one command of a request may have it.
 
     Raises:
         NoLeader: no manager leads; nothing was done.
     """
-    return await _send(get_unscoped(backend), request.client, command, request.credential)
+    bound = await read_key(backend, request, key)
+    return await _send(get_unscoped(backend), request.client, command, request.credential, bound)
 
 
 async def _send(
-    backend: Backend, client: str, command: AnyCommand, credential: ClientCredential | None = None
+    backend: Backend,
+    client: str,
+    command: AnyCommand,
+    credential: ClientCredential | None = None,
+    key: WriteKey | None = None,
 ) -> Response:
     own = backend.store.nodes.get(backend.node_id)
     host = own.description.hostname if own is not None else backend.node_id
     is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
     account = await find_account(client) if is_deployment else ""
-    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}")
+    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}", key)
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader
             return await _carry_out(backend, order)

@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import RemoveLogin, SetLogin
@@ -49,10 +49,10 @@ async def set_(backend: Leader, command: SetLogin) -> Response:
 
     previous = backend.store.logins.get(login.id)
     changed = previous is None or auth_config(previous) != auth_config(login)
+    shown = {"Server": login.id, "Changed": changed, **({"Warnings": warnings} if warnings else {})}
+    set_result(backend, response := json_response(shown))
     await write_until(backend, f"login/{login.id}", decide)
-    return json_response(
-        {"Server": login.id, "Changed": changed, **({"Warnings": warnings} if warnings else {})}
-    )
+    return response
 
 
 async def _ask(backend: Leader, login: Login) -> Any:
@@ -66,5 +66,6 @@ async def remove(backend: Leader, command: RemoveLogin) -> Response:
             raise NotFound(f"there is no login to {command.scope}")
         return [Delete("login", stored.id, stored.version)]
 
+    set_result(backend, Response(204))
     await write_until(backend, f"login/{command.scope}", decide)
     return Response(204)

@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.docker.prune_filters import is_meant
 from swarm_agent.core.api.leader.attachment_writes import release_networks
-from swarm_agent.core.api.leader.writes import must_be_free, write_until
+from swarm_agent.core.api.leader.writes import mark_resumable, must_be_free, set_result, write_until
 from swarm_agent.core.api.resolve import resolve_as_docker, the_cluster
 from swarm_agent.core.control import subnets
 from swarm_agent.core.http.server import HttpError, Response, json_response
@@ -32,11 +32,12 @@ async def create(backend: Leader, command: CreateNetwork) -> Response:
         must_be_free(backend.store, id_)
         return [Put(created(backend, backend.store, id_, command.spec), 0)]
 
-    await write_until(backend, f"network/{id_}", decide)
     unable = encryption.unable(backend.store.nodes.all()) if encryption.asked_for(command.spec) else ""
     warnings = [f"{unable} cannot encrypt, and will run no tasks on this network"] if unable else []
     warnings += driver_options.list_network_warnings(command.spec)
-    return json_response({"Id": id_, "Warning": "; ".join(warnings)}, 201)
+    set_result(backend, response := json_response({"Id": id_, "Warning": "; ".join(warnings)}, 201))
+    await write_until(backend, f"network/{id_}", decide)
+    return response
 
 
 def created(backend: Leader, view: View, id_: str, spec: NetworkCreate) -> Network:
@@ -91,6 +92,7 @@ def _no_host_uses(view: View, wanted: subnets.IPNetwork, where: str) -> None:
 
 async def remove(backend: Leader, command: RemoveNetwork) -> Response:
     id_ = resolve_as_docker(backend.store, Network, command.network).id
+    set_result(backend, Response(204))
     await write_until(backend, f"network/{id_}", lambda: _remove_and_release(backend.store, id_))
     return Response(204)
 
@@ -128,6 +130,7 @@ def _remove_and_release(view: View, id_: str) -> list[Put | Delete]:
 
 async def prune(backend: Leader, command: PruneNetworks) -> Response:
     """Remove the networks that match the command's filters and that no service or task uses."""
+    mark_resumable(backend)
     gone = []
     for network in sorted(backend.store.networks.all(), key=lambda n: n.spec.name or ""):
         if network.spec.ingress or not is_meant(command, network.spec.labels or {}, network.created_at):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_spec, write_until
+from swarm_agent.core.api.leader.writes import set_result, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.node_removal import list_removal
@@ -29,6 +29,7 @@ async def update(backend: Leader, command: UpdateNode) -> Response:
     with backend.admission.check_around(backend.store, msgspec.structs.replace(node, spec=spec)):
         if node.spec.role == "manager" and spec.role == "worker":
             _may_demote(backend, node)
+    set_result(backend, Response())
     await write_spec(
         backend,
         Node,
@@ -69,6 +70,7 @@ async def remove(backend: Leader, command: RemoveNode) -> Response:
             backend.admission.check(backend.store, NodeRemoval(node))
         return list_removal(backend.store, node, backend.now(), backend.controllers.extensions)
 
+    set_result(backend, Response())
     await write_until(backend, f"node/{id_}", decide)
     return Response()
 

@@ -10,7 +10,7 @@ import base64
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import SetRegistryAuth
@@ -48,6 +48,7 @@ async def replace(backend: Leader, command: SetRegistryAuth) -> Response:
         return [Put(msgspec.structs.replace(now, registry_auth=command.registry_auth), now.version)]
 
     changed = is_new(command.registry_auth, service)
+    set_result(backend, response := json_response({"Changed": changed}))
     if changed:
         await write_until(backend, service.id, decide)
-    return json_response({"Changed": changed})
+    return response

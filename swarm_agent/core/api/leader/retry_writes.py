@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.dry_runs import get_committed
+from swarm_agent.core.api.leader.writes import mark_resumable
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.budget import PassBudget
 from swarm_agent.core.control.controller import Steps
@@ -17,6 +18,7 @@ from swarm_agent.core.store import Group
 
 async def retry(backend: Leader, command: RetryService) -> Response:
     await backend.read_barrier()
+    mark_resumable(backend)
     service = resolve(backend.store, Service, command.service)
     return json_response({"Retried": await retry_slots(backend, service)})
 

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.core.api.answers import JobStartedView
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.service_rows import back_to, check_changeable
-from swarm_agent.core.api.leader.writes import write_spec
+from swarm_agent.core.api.leader.writes import mark_resumable, set_result, write_spec
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import host_name, time_text
 from swarm_agent.core.control import private_ports
@@ -49,6 +49,7 @@ async def roll_back(backend: Leader, command: RollBackToRevision) -> Response:
     revision = found[0]
     if revision.id == service.revision_id:
         raise FailedPrecondition(f"service {service.spec.name} is already at revision {revision.number}")
+    set_result(backend, Response())
     await write_spec(
         backend, Service, service.id, service.version, service.id, lambda now: _back(backend, now, revision)
     )
@@ -98,6 +99,7 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
         )
         return [Put(msgspec.structs.replace(now, update_status=status), now.version)]
 
+    set_result(backend, Response())
     await write_spec(backend, Service, service.id, service.version, service.id, change)
     return Response()
 
@@ -131,9 +133,13 @@ async def run(backend: Leader, command: RunJob) -> Response:
         iteration, replaced = changed.job.iteration, _describe_active_run(backend.store, now)
         return [Put(changed, now.version)]
 
+    def respond() -> Response:
+        warnings = [f"this stops the active {replaced}"] if replaced else []
+        return json_response(JobStartedView(iteration=iteration, warnings=warnings))
+
+    set_result(backend, respond)
     await write_spec(backend, Service, service.id, command.version or service.version, service.id, change)
-    warnings = [f"this stops the active {replaced}"] if replaced else []
-    return json_response(JobStartedView(iteration=iteration, warnings=warnings))
+    return respond()
 
 
 def check_overlap(store: Store, service: Service) -> None:
@@ -195,6 +201,7 @@ async def rebalance(backend: Leader, command: Rebalance) -> Response:
     if command.fingerprint not in ("", digest_moves(moves)):
         raise HttpError(409, "the plan is out of date: review it again")
     if command.apply:
+        mark_resumable(backend)
         for service_id in dict.fromkeys(s.service_id for s in found):
             await _wish(backend, service_id, command.parallel)
     counted = [s for s in services if not movable(s)]

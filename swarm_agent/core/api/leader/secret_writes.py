@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
+from swarm_agent.core.api.leader.writes import must_be_free, set_result, write_spec, write_until
 from swarm_agent.core.api.resolve import content_of, resolve, resolve_as_docker
 from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.references import references, versions
@@ -45,8 +45,9 @@ class SecretWrites:
                 raise AlreadyExists(f"{self._word} {spec.name} already exists")
             return [Put(owner, 0), Put(version_of(id_, 1, data), 0)]
 
+        set_result(backend, response := json_response({"ID": id_}, 201))
         await write_until(backend, f"{self._word}/{id_}", decide)
-        return json_response({"ID": id_}, 201)
+        return response
 
     async def update(self, backend: Leader, command: Update) -> Response:
         """Change the labels; nothing else can be changed."""
@@ -64,6 +65,7 @@ class SecretWrites:
             backend.admission.check(backend.store, changed)
             return [Put(changed, now.version)]
 
+        set_result(backend, Response())
         await write_spec(backend, self._kind, owner.id, version, f"{self._word}/{owner.id}", change)
         return Response()
 
@@ -71,6 +73,7 @@ class SecretWrites:
         """Remove it with all versions of its content."""
         id_ = resolve_as_docker(backend.store, self._kind, command.owner).id
 
+        set_result(backend, Response(204))
         await write_until(
             backend,
             f"{self._word}/{id_}",
@@ -93,6 +96,7 @@ class SecretWrites:
             changed = msgspec.structs.replace(owner, number=number)
             return [Put(changed, owner.version), Put(content, 0)]
 
+        set_result(backend, lambda: json_response({"Number": number}, 201))
         await write_until(backend, f"{self._word}/{id_}", decide)
         warnings = backend.admission.list_warnings(backend.store, version_of(id_, number, command.data))
         return json_response({"Number": number, **({"Warnings": warnings} if warnings else {})}, 201)

@@ -14,7 +14,7 @@ from swarm_agent.core.api.leader.service_rows import (
     warnings,
     with_known_digest,
 )
-from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
+from swarm_agent.core.api.leader.writes import must_be_free, set_result, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control import filled_values, private_ports, removed_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
@@ -53,6 +53,7 @@ async def create(backend: Leader, command: CreateService) -> Response:
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
     notices = await _probe(backend, command, Service(id=id_, spec=spec))
+    set_result(backend, json_response({"ID": id_, "Warnings": notices or None}, 201))
     await write_until(backend, id_, decide)
     said = notices + _warnings(backend, usage, id_)
     return json_response({"ID": id_, "Warnings": said or None}, 201)
@@ -93,10 +94,11 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         ]
 
     change(service)  # an invalid spec is reported before an outdated version
-    await write_spec(backend, Service, service.id, command.version, service.id, change)
     notices += private_ports.list_warnings(service.spec, spec)
     if not is_deployment:  # a redeployment is no manual scaling
         notices += list_scaling_warnings(spec, service.spec)
+    set_result(backend, json_response({"Warnings": notices or None}))
+    await write_spec(backend, Service, service.id, command.version, service.id, change)
     return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None})
 
 
@@ -151,6 +153,7 @@ async def roll_back(backend: Leader, command: RollBackService) -> Response:
 
     usage = backend.controllers.usage
     id_ = resolve_as_docker(backend.store, Service, command.service).id
+    set_result(backend, lambda: json_response({"Warnings": notices or None}))
     await write_spec(backend, Service, id_, command.version, id_, change)
     if (service := backend.store.services.get(id_)) is not None:
         notices += list_rollback_warnings(service)
@@ -179,6 +182,7 @@ async def remove(backend: Leader, command: RemoveService) -> Response:
         volumes = () if command.keeps_volumes else removed_volumes.list_writes(backend.store, service)
         return [Delete("service", service.id, service.version), *volumes]
 
+    set_result(backend, Response())
     await write_until(backend, id_, decide)
     return Response()
 

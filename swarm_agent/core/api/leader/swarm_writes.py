@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_spec
+from swarm_agent.core.api.leader.writes import set_result, write_spec
 from swarm_agent.core.api.resolve import the_cluster
 from swarm_agent.core.ca import external
 from swarm_agent.core.ca.root import Roots, without_root
@@ -62,6 +62,7 @@ async def update(backend: Leader, command: UpdateSwarm) -> Response:
         )
         return [Put(changed, now.version)]
 
-    await write_spec(backend, Cluster, record.id, command.version, "cluster", change)
     said = without_effect.in_cluster(command.spec)
-    return json_response({"Warnings": said}) if said else Response()
+    set_result(backend, response := json_response({"Warnings": said}) if said else Response())
+    await write_spec(backend, Cluster, record.id, command.version, "cluster", change)
+    return response

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar, cast
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.repetition import Result, WriteAttempt
 from swarm_agent.core.http.server import Response
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import AlreadyExists, OutOfSequence
@@ -66,8 +67,16 @@ async def write_spec(
 class ActingLeader:
     """A backend that writes for one command of a client. ``identity``: a deployer; None for any admin."""
 
-    def __init__(self, backend: Leader, by: str, identity: Identity | None = None, account: str = "") -> None:
+    def __init__(
+        self,
+        backend: Leader,
+        attempt: WriteAttempt,
+        by: str,
+        identity: Identity | None = None,
+        account: str = "",
+    ) -> None:
         self._backend = backend
+        self.attempt = attempt
         self._by = by
         self._deployer = identity
         self.admission = backend.admission
@@ -91,7 +100,7 @@ class ActingLeader:
             admitted = self.admit(groups)  # a policy may have changed meanwhile
         for guard in self.admission.guards:
             admitted = guard(self._backend.store, admitted)
-        return await self._backend.propose(admitted, self._by, did)
+        return await self.attempt.propose(admitted, self._by, did)
 
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         for policy in self.admission.policies:
@@ -112,6 +121,20 @@ async def check_proposal(backend: Leader, groups: tuple[Group, ...]) -> None:
     """Raise what proposing the writes would raise. A dry run calls this instead of ``propose``."""
     check_policies(backend, groups)
     await run_surveys(backend, list_starting(backend.store, groups))
+
+
+def set_result(backend: Leader, result: Result) -> None:
+    """Set the response that a repeated request gets once the next proposal is committed.
+
+    Every handler that writes for a client calls this or ``mark_resumable`` first. A function is called just
+    before each proposal, and only for a request that has an idempotency key.
+    """
+    cast("ActingLeader", backend).attempt.result = result
+
+
+def mark_resumable(backend: Leader) -> None:
+    """Declare that the command has several steps, and that a repetition should complete an interrupted one."""
+    cast("ActingLeader", backend).attempt.is_resumable = True
 
 
 def check_policies(backend: Leader, groups: tuple[Group, ...]) -> None:

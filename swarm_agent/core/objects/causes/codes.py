@@ -48,6 +48,10 @@ class Cause(StrEnum):
     NO_LEADER = "no_leader"  # or a node has yet to connect to the new one
     OUT_OF_SEQUENCE = "out_of_sequence"
     UNKNOWN_ROUTE = "unknown_route"
+    OUTCOME_UNKNOWN = "outcome_unknown"  # the leader was lost after it had received the write
+    KEY_REUSED = "key_reused"  # an idempotency key, for a different request
+    KEY_EXPIRED = "key_expired"
+    RESPONSE_LOST = "response_lost"  # the write was applied
 
 
 class UpdateCause(Part, frozen=True, kw_only=True):

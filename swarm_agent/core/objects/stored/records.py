@@ -50,6 +50,7 @@ from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.pool_records import PoolState
+from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
 from swarm_agent.core.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, StateBackup
 from swarm_agent.core.objects.underlay import DEFAULT_ADDR_POOL, Underlay
@@ -680,4 +681,5 @@ AnyRecord = (
     | HostPath
     | SlotHostName
     | GroupPart
+    | WriteReceipt
 )

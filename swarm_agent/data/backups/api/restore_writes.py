@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.control.stack_members import list_services
@@ -22,7 +23,7 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.store import Group, PendingView, Put, Store, View
 from swarm_agent.data.api import operation_writes as volume_operations
-from swarm_agent.data.api.volume_views import VolumeStartedView, show_backup
+from swarm_agent.data.api.volume_views import show_backup
 from swarm_agent.data.backups.api.restore_views import PLAN, PlannedVolumeView, RestorePlanView
 from swarm_agent.data.backups.control import backups, coverage
 from swarm_agent.data.backups.restore import kept_copies, lookups, plans, restores
@@ -62,8 +63,7 @@ async def execute(backend: Leader, command: StartVolumeOperation) -> Response:
     await backend.read_barrier()
     if command.operation == PLAN:
         return json_response(msgspec.to_builtins(await _plan(backend, command)))
-    started = await _start(backend, command)
-    return json_response(msgspec.to_builtins(started if command.stack else started[0]))
+    return await _start(backend, command)
 
 
 async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanView:
@@ -123,7 +123,7 @@ def _show_volume(
     return replace(shown, kept_at=time_text(copy.at) if copy and copy.at else None)
 
 
-async def _start(backend: Leader, command: StartVolumeOperation) -> list[VolumeStartedView]:
+async def _start(backend: Leader, command: StartVolumeOperation) -> Response:
     """Give all volumes one operation, so that none takes a step before all have completed the previous one.
 
     The response has an entry for each set of volumes that are backed up together.
@@ -146,8 +146,9 @@ async def _start(backend: Leader, command: StartVolumeOperation) -> list[VolumeS
             ids = {name: source.id for name, source in sources.items()}
             shown.append(replace(started, backups=ids) if len(ids) > 1 else started)
         writes = tuple(Put(volume, volume.version) for volume in restores.align_steps(store, planned))
+        set_result(backend, response := json_response(shown if command.stack else shown[0]))
         if command.dry_run or (await backend.propose((Group(group, writes),))).accepted[0]:
-            return shown
+            return response
 
 
 async def _split(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
-from swarm_agent.core.api.leader.writes import write_until
+from swarm_agent.core.api.leader.writes import set_result, write_until
 from swarm_agent.core.api.resolve import the_cluster
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import BackUpState
@@ -33,5 +33,6 @@ async def request_backup(backend: Leader, _command: BackUpState) -> Response:
         status = msgspec.structs.replace(status, requested_index=max(index, status.requested_index))
         return [Put(msgspec.structs.replace(cluster, state_backup=status), cluster.version)]
 
+    set_result(backend, response := json_response(msgspec.to_builtins(StateBackupRequested(index=index))))
     await write_until(backend, "cluster", decide)
-    return json_response(msgspec.to_builtins(StateBackupRequested(index=index)))
+    return response

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import retry_writes, service_rows
-from swarm_agent.core.api.leader.writes import check_proposal
+from swarm_agent.core.api.leader.writes import check_proposal, set_result
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import dependencies, jobs, stopping
@@ -49,11 +49,16 @@ async def control(backend: Leader, command: ControlServices) -> Response:
         groups = draft.view.groups()
         if command.dry_run:
             await check_proposal(backend, groups)
+        set_result(backend, _respond(command, draft, backend.store.index + 1))
         if command.dry_run or not groups or (await backend.propose(groups)).accepted[0]:
             break
     for service in () if command.dry_run else draft.retried:
         await retry_writes.retry_slots(backend, service)
-    change = f"{command.action}-{backend.store.index}-{draft.now}"
+    return _respond(command, draft, backend.store.index)
+
+
+def _respond(command: ControlServices, draft: _ControlDraft, index: int) -> Response:
+    change = f"{command.action}-{index}-{draft.now}"
     effects = list(draft.effects.values())
     return json_response(ControlledView(services=effects, warnings=draft.warnings, change=change))
 

@@ -39,6 +39,7 @@ from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.notification_records import Notifications
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
+from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
 from swarm_agent.core.objects.stored.records import (
     AttachedNetwork,
     Attachment,
@@ -503,6 +504,7 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
     assert set(INDEXES) - {record for _, record in watched} == {
         ClientTrust,
         GroupPart,
+        WriteReceipt,
         Identity,
         CertificateIssuers,
         SiteCertificate,

@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
-from swarm_agent.cli import release_check
+from swarm_agent.cli import release_check, repetition
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
 from swarm_agent.cli.links.ssh_options import parse_destination
 
@@ -29,7 +29,7 @@ PATIENCE_S = 30.0
 AGENT_SOCKET = "/run/swarm-agent/docker.sock"  # the default of AgentConfig, which is slow to import
 SSH = "ssh://"
 CONTEXT = "context://"
-OUTCOME_UNKNOWN = "The request may have arrived. Check whether it took effect before you repeat it."
+OUTCOME_UNKNOWN = repetition.OUTCOME_UNKNOWN
 UNKNOWN_ROUTE = (
     "this server does not know the command: run the playbook swarm.cluster.upgrade, or connect to a host"
     " that runs swarm-agent with -H ssh://USER@HOST or DOCKER_HOST"
@@ -40,6 +40,7 @@ _READING_POSTS = re.compile(
 )
 _UNAVAILABLE = (502, 503, 504)
 _links: dict[str, AgentLink] = {}  # by URL
+_key_sources: dict[str, repetition.KeySource] = {}  # by path
 _links_lock = threading.Lock()
 _closers: list[Callable[[], None]] = []
 _MAX_FAILOVERS = 3  # of one request
@@ -57,6 +58,7 @@ class Failed(Exception):
 
     status = 0  # of the error response, if there was one
     cause_code = ""
+    may_have_arrived = False  # the request was sent, and got no response
 
     def __init__(self, message: str, code: int = EXIT_FAILED) -> None:
         from swarm_agent.core.objects.errors import strip_rpc_prefix  # noqa: PLC0415 - slow to import
@@ -247,6 +249,7 @@ def fetch(path: str, target: str) -> str:
 def refuse_old_releases() -> Iterator[None]:
     """Check the agent's release with the first request of the block."""
     _release_is_unknown.set()
+    _key_sources.clear()
     try:
         yield
     finally:
@@ -321,13 +324,15 @@ def _send(
 
     A repeatable request is sent once more if the link is lost, or if an idle connection had ended.
     It also goes to a project's other managers, as does any request whose connection could not be opened.
+    The caller repeats a write with a key, which may therefore be cut like a read.
     """
+    may_cut = is_repeatable or repetition.KEY_HEADER in headers
     data = memoryview(body or b"")
     headers = {**headers, "Content-Length": str(len(data))} if body is not None else headers
     may_repeat, failovers = is_repeatable, _MAX_FAILOVERS
     while True:
         connection, is_connected, is_sent = ApiConnection(path, timeout_s), False, False
-        connection.is_repeatable = is_repeatable and len(data) <= _WRITE_BYTES  # an upload is left to finish
+        connection.is_repeatable = may_cut and len(data) <= _WRITE_BYTES  # an upload is left to finish
         writes = [data[start : start + _WRITE_BYTES] for start in range(0, len(data), _WRITE_BYTES)]
         try:
             connection.connect()
@@ -345,8 +350,11 @@ def _send(
                 continue
             has_ended = connection.is_reused or (is_sent and isinstance(err, LinkLost))
             if not (may_repeat and has_ended) or isinstance(err, TimeoutError):
-                doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and not is_repeatable else ""
-                raise explain_failure(connection.manager, err, doubt) from err
+                if is_sent and may_cut and not is_repeatable:
+                    fail_over(path, connection.manager)
+                failure = explain_failure(connection.manager, err)
+                failure.may_have_arrived = is_sent and not is_repeatable
+                raise failure from err
             may_repeat = False
         else:
             return response, content
@@ -382,11 +390,8 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     """The answer's body as it is. Raises Failed."""
     content = None if body is None else json.dumps(body).encode()
     headers = {} if body is None else {"Content-Type": "application/json"}
-    is_read = _is_read(method, target)
-    manager = get_manager(path)
-    answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=is_read)
-    if is_read and _replace_unfit_manager(path, manager, answer, data):
-        answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=True)
+    send = _send_read if _is_read(method, target) else _send_write
+    answer, data = send(path, (method, target), content, headers, patience_s)
     stale = answer.getheader("Swarm-Stale")
     if stale and NEEDS_LEADER.get():
         raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
@@ -404,8 +409,63 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     return data
 
 
+def _send_read(
+    path: str, request: tuple[str, str], body: bytes | None, headers: Mapping[str, str], timeout_s: float
+) -> tuple[http.client.HTTPResponse, bytes]:
+    manager = get_manager(path)
+    response, content = send_request(path, request, body, headers, timeout_s, is_repeatable=True)
+    if _replace_unfit_manager(path, manager, response, content):
+        response, content = send_request(path, request, body, headers, timeout_s, is_repeatable=True)
+    if response.status < 400:
+        _get_key_source(path).note_success(response.getheader(repetition.INDEX_HEADER))
+    return response, content
+
+
+def _get_key_source(path: str) -> repetition.KeySource:
+    return _key_sources.setdefault(path, repetition.KeySource())
+
+
+def _make_key_headers(path: str, request: tuple[str, str]) -> dict[str, str]:
+    if not repetition.takes_key(*request):
+        return {}
+    if (source := _get_key_source(path)).needs_read:
+        _send_read(path, ("GET", repetition.INDEX_TARGET), None, {}, PATIENCE_S)
+    return source.make_headers()
+
+
+def _send_write(
+    path: str, request: tuple[str, str], body: bytes | None, headers: Mapping[str, str], timeout_s: float
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Send a write, and repeat it with its key until its outcome is known. Raises Failed."""
+    key = _make_key_headers(path, request)
+    attempts = repetition.Repetition(may_repeat=bool(key))
+    while True:
+        manager = get_manager(path)
+        try:
+            response, content = send_request(
+                path, request, body, {**headers, **key}, timeout_s, is_repeatable=False
+            )
+        except Failed as err:
+            failure, is_lost = err, err.may_have_arrived
+            if not isinstance(err, AgentUnavailable):  # such as a refused login, which is never repeated
+                attempts.is_in_doubt |= is_lost
+            elif attempts.wait_after_loss(may_have_arrived=is_lost):
+                continue
+            break
+        if attempts.is_in_doubt:
+            _replace_unfit_manager(path, manager, response, content)
+        if not attempts.wait_after_response(response.status, content):
+            if not attempts.is_in_doubt:
+                return response, content
+            failure = make_failure(response.status, content)
+            break
+    if attempts.is_in_doubt:
+        failure.args, failure.code = (f"{failure}\n{OUTCOME_UNKNOWN}",), EXIT_TIMED_OUT
+    raise failure
+
+
 def _replace_unfit_manager(path: str, manager: str, response: http.client.HTTPResponse, body: bytes) -> bool:
-    """Return whether a read should be repeated. Without a leader, the other managers are rarely better."""
+    """Return whether another manager is now current. Without a leader, the other managers are rarely better."""
     if not isinstance(path, ManagerPath):
         return False
     failure = make_failure(response.status, body) if response.status >= 500 else None

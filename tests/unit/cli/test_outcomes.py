@@ -21,7 +21,7 @@ def build_response(status, body):
     return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
 
 
-def fail_against(tmp_path, capsys, response, *words):
+def fail_against(tmp_path, capsys, response, *words, code=2):
     """Return the error of a command whose server sends these bytes, and then closes the connection."""
 
     async def respond(reader, writer):
@@ -33,14 +33,14 @@ def fail_against(tmp_path, capsys, response, *words):
     async def run():
         path = str(tmp_path / "socket")
         async with await asyncio.start_unix_server(respond, path):
-            return await fail(argparse.Namespace(path=path), capsys, *words)
+            return await fail(argparse.Namespace(path=path), capsys, *words, code=code)
 
     return asyncio.run(run())
 
 
 @pytest.mark.parametrize("response", [b"", TRUNCATED, b"SSH-2.0\r\n"])
 def test_lost_response_leaves_the_outcome_of_a_change_open(tmp_path, capsys, response):
-    assert OUTCOME_UNKNOWN in fail_against(tmp_path, capsys, response, "identity", "rm", "ann")
+    assert OUTCOME_UNKNOWN in fail_against(tmp_path, capsys, response, "identity", "rm", "ann", code=4)
     assert OUTCOME_UNKNOWN not in fail_against(tmp_path, capsys, response, "identity", "ls")
 
 

@@ -75,7 +75,7 @@ def test_fixture_has_every_kind_of_record_of_its_release(release):
 
 def test_latest_release_has_every_present_kind():
     """A kind that is newer than the latest release must be named here until the next one is recorded."""
-    unreleased = set()
+    unreleased = {"WriteReceipt"}
     assert {kind.__name__ for kind in Store().tables} - load_fixture(LATEST)["records"].keys() == unreleased
 
 

@@ -52,9 +52,9 @@ async def answer_request(home, report):
     assert task.done()
 
 
-async def fail(home, capsys, *words):
+async def fail(home, capsys, *words, code=2):
     def run():
-        with pytest.raises(SystemExit, match="2"):
+        with pytest.raises(SystemExit, match=str(code)):
             cli.main(["--socket", home.path, *words])
 
     await asyncio.to_thread(run)

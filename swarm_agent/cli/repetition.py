@@ -1,0 +1,1 @@
+../../collections/ansible_collections/swarm/cluster/plugins/module_utils/_repetition.py

@@ -454,7 +454,8 @@ def _send_write(
             break
         if attempts.is_in_doubt:
             _replace_unfit_manager(path, manager, response, content)
-        if not attempts.wait_after_response(response.status, content):
+        cause = make_failure(response.status, content).cause_code if response.status >= 400 else ""
+        if not attempts.wait_after_response(response.status, cause):
             if not attempts.is_in_doubt:
                 return response, content
             failure = make_failure(response.status, content)

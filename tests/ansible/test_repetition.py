@@ -17,8 +17,8 @@ from swarm_agent.wiring.api import ROUTES
 from tests.unit.core.api.backend_double import play
 
 SECRET = {"Name": "key", "Data": base64.b64encode(b"one").decode()}
-LOST_LEADER = (503, {"message": "x", "cause": "outcome_unknown"})
-NO_LEADER = (500, {"message": "x", "cause": "no_leader"})
+LOST_LEADER = (503, "outcome_unknown")
+NO_LEADER = (500, "no_leader")
 
 
 def lose_responses(monkeypatch, count):
@@ -96,18 +96,26 @@ def test_lost_response(tmp_path, monkeypatch, remove, level, losses, result, att
     ("responses", "repeats", "is_in_doubt"),
     [
         ([NO_LEADER], 0, False),
-        ([(503, {"message": "the disk is full"})], 0, False),
-        ([LOST_LEADER, NO_LEADER, (200, {})], 2, False),
-        ([LOST_LEADER, (404, {"message": "x"})], 1, False),
-        ([LOST_LEADER, (401, {"message": "x"})], 1, True),
-        ([LOST_LEADER, (410, {"message": "x", "cause": "key_expired"})], 1, True),
-        ([(503, {"message": "cannot reach the manager at 10.0.0.1"})], 1, True),
+        ([(503, "")], 0, False),
+        ([LOST_LEADER, NO_LEADER, (200, "")], 2, False),
+        ([LOST_LEADER, (404, "")], 1, False),
+        ([LOST_LEADER, (401, "")], 1, True),
+        ([LOST_LEADER, (410, "key_expired")], 1, True),
+        ([(502, "")], 1, True),
     ],
 )
 def test_only_the_leader_ends_a_doubt(responses, repeats, is_in_doubt):
     attempts = repetition.Repetition(may_repeat=True)
-    waits = [attempts.wait_after_response(status, json.dumps(body).encode()) for status, body in responses]
+    waits = [attempts.wait_after_response(*response) for response in responses]
     assert (sum(waits), attempts.is_in_doubt) == (repeats, is_in_doubt)
+
+
+@pytest.mark.parametrize(
+    "text", ["cannot reach the manager at 10.0.0.1:2378", "leadership was lost before the"]
+)
+def test_lost_leader_of_the_previous_release_is_recognized(text):
+    body = json.dumps({"message": text}).encode()
+    assert client.make_failure(503, body).cause_code == _client._read_cause(body) == "outcome_unknown"
 
 
 def test_old_index_is_read_again(clock):

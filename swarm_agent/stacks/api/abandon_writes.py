@@ -22,7 +22,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import AbandonRun
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.core.store import Group, Put, View
+from swarm_agent.core.store import Group, Put, Store, View
 from swarm_agent.stacks.api.stack_views import AbandonedView, StartedTaskView
 
 
@@ -58,7 +58,7 @@ async def abandon(backend: Leader, command: AbandonRun) -> Response:
     return _respond(store, service, is_abandoned=changed is not None)
 
 
-def _respond(store: View, service: Service, *, is_abandoned: bool) -> Response:
+def _respond(store: Store, service: Service, *, is_abandoned: bool) -> Response:
     started = [
         StartedTaskView(id=task.id, node=host_name(store, task.node_id))
         for task in _list_started(store, service)

@@ -15,6 +15,10 @@ from swarm_agent.core.objects.causes.codes import Cause
 _PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
 
 _NO_LEADER = ("does not have a leader", "is not the leader")
+_LOST_LEADER = (
+    "cannot reach the manager at",
+    "leadership was lost before",
+)  # the previous release has no code
 _READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
 _BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
 
@@ -31,6 +35,8 @@ def read_api_error(body: Mapping[str, Any]) -> str:
     message = str(body["message"])
     if message == "page not found":
         return str(body.get("cause") or Cause.UNKNOWN_ROUTE)
+    if any(text in message for text in _LOST_LEADER):
+        return str(body.get("cause") or Cause.OUTCOME_UNKNOWN)
     return str(body.get("cause") or (Cause.NO_LEADER if any(text in message for text in _NO_LEADER) else ""))
 
 

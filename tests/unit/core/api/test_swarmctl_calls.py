@@ -217,8 +217,10 @@ def test_retry_restarts_only_failed_tasks(
         home.backend.put(replace(failed, status=status))
         home.backend.settle()
         assert "swarmctl retry web" in await swarmctl(home, capsys, "why", "web")
+        audited = []
+        store.watch(lambda *_: store.by and audited.append(store.did))
         assert await swarmctl(home, capsys, "retry", "web") == "retrying 1 task of web\n"
-        assert (store.did, bool(store.by)) == ("retried tasks of service web", True)
+        assert audited == ["retried tasks of service web"]
         home.backend.settle()
         running = [task for task in store.tasks.all() if task.ready]
         assert len(running) == 3

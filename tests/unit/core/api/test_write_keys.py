@@ -106,7 +106,8 @@ def test_result_is_committed_with_the_write(tmp_path, method, path, body):
 def test_repetition_has_the_warnings_about_the_new_state(tmp_path):
     async def story(home):
         key = make_key(home)
-        spec = {**WEB, "TaskTemplate": {**WEB["TaskTemplate"], "Resources": {"Limits": {"MemoryBytes": 5 << 20}}}}
+        tiny = {"Limits": {"MemoryBytes": 5 << 20}}
+        spec = {**WEB, "TaskTemplate": {**WEB["TaskTemplate"], "Resources": tiny}}
         first = await home.ask("POST", "/services/create", spec, headers=key)
         assert first[1]["Warnings"]
         assert await home.ask("POST", "/services/create", spec, headers=key) == first

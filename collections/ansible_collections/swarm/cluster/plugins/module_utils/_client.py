@@ -12,7 +12,7 @@ import subprocess
 import time
 import urllib.parse
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _release_check
+from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _repetition
 
 # The modules' requests to the engine are written for this version, the newest of Docker 20.10.
 ENGINE_API = "1.41"
@@ -51,6 +51,8 @@ class ApiError(Exception):
 
 class Unreachable(ApiError):
     """Nothing listens at the socket, or it did not respond."""
+
+    may_have_arrived = False
 
 
 class _UnixConnection(http.client.HTTPConnection):
@@ -108,6 +110,7 @@ class Client:
         self.check_mode = check_mode
         self.sees_own_changes = not check_mode
         self._engine_api = None
+        self._keys = _repetition.KeySource()
         self.swarm_id = ""  # once require_manager has passed
         self.is_accepted = False  # a response has shown that the agent's release is recent enough
         self.awaits_change = False  # a module has made its change, so a lost connection must not fail it at once
@@ -190,7 +193,8 @@ class Client:
         elif body is not None:
             data = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
-        answer, text = self.exchange(method, url, data, headers)
+        send = self._send_write if _repetition.takes_key(method, url) else self._send
+        answer, text = send(method, url, data, headers)
         self.is_accepted = self.is_accepted or _release_check.is_accepted(answer.getheader(_release_check.HEADER))
         stale = answer.getheader("Swarm-Stale")
         if stale:
@@ -211,13 +215,44 @@ class Client:
         except ValueError as error:
             raise ApiError("the response to %s %s is not JSON: %r" % (method, path, text[:200]), answer.status) from error
 
+    def _send(self, method, url, data, headers):
+        answer, text = self.exchange(method, url, data, headers)
+        if answer.status < 300:
+            self._keys.note_success(answer.getheader(_repetition.INDEX_HEADER))
+        return answer, text
+
+    def _send_write(self, method, url, data, headers):
+        """Send a write, and repeat it with its key until its outcome is known. Raises ``Unreachable`` if it stays unknown."""
+        if self._keys.needs_read:
+            self._send("GET", _repetition.INDEX_TARGET, None, {})
+        key = self._keys.make_headers()
+        attempts = _repetition.Repetition(may_repeat=bool(key and self.patience))
+        while True:
+            try:
+                answer, text = self._send(method, url, data, {**headers, **key})
+            except Unreachable as error:
+                if attempts.wait_after_loss(may_have_arrived=error.may_have_arrived):
+                    continue
+                if not attempts.is_in_doubt:
+                    raise
+                problem = str(error)
+            else:
+                if attempts.wait_after_response(answer.status, _read_cause(text) if answer.status >= 400 else ""):
+                    continue
+                if not attempts.is_in_doubt:
+                    return answer, text
+                problem = _message(text)
+            raise Unreachable("%s. %s" % (problem.rstrip("."), _repetition.OUTCOME_UNKNOWN))
+
     def exchange(self, method, url, data, headers):
         """Send one request, and return the response with its body, whatever its status. Raises ``Unreachable``."""
         path = url.partition("?")[0]
         context = self.path[len(CONTEXT):] if self.path.startswith(CONTEXT) else ""
         connection = _ContextConnection(context, self.timeout) if context else _UnixConnection(self.path, self.timeout)
+        is_sent = False
         try:
             connection.request(method, url, body=data, headers=headers)
+            is_sent = True
             answer = connection.getresponse()
             text = answer.read()
         except FileNotFoundError as error:
@@ -235,12 +270,11 @@ class Client:
             ) from error
         except (OSError, http.client.HTTPException) as error:
             if context:
-                raise Unreachable(
-                    "the Docker context %s did not respond to %s %s: %s" % (context, method, path, connection.finish() or error)
-                ) from error
-            raise Unreachable(
-                "swarm-agent at %s did not respond to %s %s: %s" % (self.path, method, path, error or type(error).__name__)
-            ) from error
+                lost = Unreachable("the Docker context %s did not respond to %s %s: %s" % (context, method, path, connection.finish() or error))
+            else:
+                lost = Unreachable("swarm-agent at %s did not respond to %s %s: %s" % (self.path, method, path, error or type(error).__name__))
+            lost.may_have_arrived = is_sent
+            raise lost from error
         finally:
             connection.close()
             if context:
@@ -271,8 +305,16 @@ def _detail(text, key):
         return None
 
 
+def _read_cause(text):
+    """The cause of an error response. The previous release has only sentences for a leader that is lost or missing."""
+    message = _message(text)
+    if "cannot reach the manager at" in message or "leadership was lost before" in message:
+        return "outcome_unknown"
+    return _detail(text, "cause") or ("no_leader" if _leaderless(message) else "")
+
+
 def _leaderless(error):
-    return "does not have a leader" in str(error)
+    return "does not have a leader" in str(error) and not isinstance(error, Unreachable)
 
 
 def undisturbed(step, attempts=5):

@@ -13,7 +13,6 @@ Python 3.9 and import only the standard library.
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import time
@@ -31,7 +30,6 @@ _LEADER_PATHS = re.compile(
     r"|policies|rebalance|restored-data|secrets|services|stacks|state-backup|trusted-fronts|volumes"
     r"|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
 )
-_LOST_LEADER = ("cannot reach the manager at", "leadership was lost before")  # the previous release's texts
 
 
 def takes_key(method: str, target: str) -> bool:
@@ -83,21 +81,11 @@ class Repetition:
         self._pause_s = min(2 * self._pause_s, LAST_PAUSE_S)
         return True
 
-    def wait_after_response(self, status: int, body: bytes) -> bool:
+    def wait_after_response(self, status: int, cause: str) -> bool:
         """Like ``wait_after_loss``, for a response. One from the leader ends the doubt."""
-        cause, message = _read_error(body) if status >= 400 else ("", "")
-        is_lost = cause == "outcome_unknown" or (status == 503 and any(t in message for t in _LOST_LEADER))
-        is_lost = is_lost or status in (502, 504)  # from a proxy
-        if is_lost or status == 503 or cause == "no_leader" or "does not have a leader" in message:
+        is_lost = cause == "outcome_unknown" or status in (502, 504)  # these come from a proxy
+        if is_lost or status == 503 or cause == "no_leader":
             return self.wait_after_loss(may_have_arrived=is_lost)
         if status not in (401, 403) and cause != "key_expired":  # these can hide a receipt
             self.is_in_doubt = False
         return False
-
-
-def _read_error(body: bytes) -> tuple[str, str]:
-    try:
-        error = json.loads(body)
-        return str(error.get("cause", "")), str(error["message"])
-    except (ValueError, LookupError, TypeError, AttributeError):
-        return "", ""

@@ -142,13 +142,15 @@ async def _send(
     return Response(reply.status, reply.body, reply.headers)
 
 
-async def note(backend: Reader, request: Request, did: str) -> None:
-    """Have it in the audit log that a client did this. Without a leader, it stands in the log of this manager alone."""
+async def note(backend: Reader, request: Request, did: str) -> bool:
+    """Record in the journal and the audit log that a client did this. Return whether the latter has it."""
     log.info("%s: %s", request.client, did)
     try:
-        await _send(get_unscoped(backend), request.client, commands.Note(did))
+        response = await _send(get_unscoped(backend), request.client, commands.Note(did))
     except SwarmError as err:
         log.warning("not in the audit log: %s", err)
+        return False
+    return response.status < 400
 
 
 async def serve(backend: Backend, order: Order) -> CommandReply:

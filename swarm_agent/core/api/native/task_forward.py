@@ -107,6 +107,10 @@ async def _audit(backend: Reader, request: Request, text: str) -> None:
     if (user, text) in recent:
         log.info("%s: %s", request.client, text)
         return
-    if not backend.leaderless_s():  # otherwise the entry is lost
-        recent[user, text] = now + AUDIT_EVERY_S
-    await note(backend, request, text)
+    recent[user, text] = now + AUDIT_EVERY_S  # first, so that a burst of connections makes one entry
+    is_stored = False
+    try:
+        is_stored = await note(backend, request, text)
+    finally:
+        if not is_stored:
+            _audited[store].pop((user, text), None)

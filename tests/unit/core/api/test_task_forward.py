@@ -327,6 +327,28 @@ def test_first_connection_to_each_port_is_audited(tmp_path, monkeypatch, servers
     assert notes == [f"forwarded port {port} of task db.1.t1 (t1)" for port in (5432, 80)]
 
 
+def test_audit_entry_that_was_not_stored_is_tried_again(tmp_path, monkeypatch, servers):
+    stored = []
+
+    async def story(home):
+        allow(home)
+        put_task(home, "t1")
+        propose, failures = home.backend.propose, [Unavailable("the write has timed out")]
+
+        async def fail_once(*arguments):
+            if failures:
+                raise failures.pop()
+            stored.append(arguments[-1])
+            return await propose(*arguments)
+
+        monkeypatch.setattr(home.backend, "propose", fail_once)
+        for _ in range(3):
+            await asyncio.to_thread(exchange, home, monkeypatch)
+
+    play(tmp_path, story)
+    assert stored == ["forwarded port 5432 of task db.1.t1 (t1)"]
+
+
 def test_refusals_name_their_cause(tmp_path):
     async def story(home):
         put_task(home, "t1")

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.dry_runs import try_commit
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve, the_cluster
 from swarm_agent.core.control.tasks import lost_node
@@ -38,6 +39,9 @@ async def change_departures(backend: Leader, command: ChangeDepartures) -> Respo
     while True:
         changed, plan = _plan_request(backend, request, images)
         if request.action == "plan":
+            stored = [node for node in changed if backend.store.nodes.get(node.id)]  # not the assumed ones
+            if stored and not requests.list_refusals(plan, changed):
+                await _put_nodes(backend, stored, is_dry_run=True)
             return _show(backend, plan, changed, is_stored=False)
         if changed and (obstacles := requests.list_refusals(plan, changed)):
             raise FailedPrecondition("no node was removed:\n" + "\n".join(obstacles))
@@ -107,9 +111,9 @@ async def _cancel_departures(backend: Leader, request: DepartureRequest) -> Resp
             return _show(backend, _plan(backend, []), changed, is_stored=True)
 
 
-async def _put_nodes(backend: Leader, nodes: list[Node]) -> bool:
+async def _put_nodes(backend: Leader, nodes: list[Node], *, is_dry_run: bool = False) -> bool:
     writes = tuple(Put(node, node.version) for node in nodes)
-    return (await backend.propose((Group(f"node/{nodes[0].id}", writes),))).accepted[0]
+    return await try_commit(backend, Group(f"node/{nodes[0].id}", writes), is_dry_run=is_dry_run)
 
 
 def _plan(

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader, Reader, get_unscoped
+from swarm_agent.core.api.leader.dry_runs import try_commit
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.stack_members import list_services
@@ -44,10 +45,10 @@ async def start(backend: Leader, command: StartVolumeOperation) -> Response:
     id_ = backend.new_id()
     if command.stack:
         return json_response(msgspec.to_builtins(await _move_stack(backend, command, id_)))
-    while (changed := _plan(backend, command, id_)) and not command.dry_run:
+    while changed := _plan(backend, command, id_):
         writes = tuple(Put(volume, volume.version) for volume in changed)
         set_result(backend, json_response(show_started(backend.store, command, changed)))
-        if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
+        if await try_commit(backend, Group(f"volume/{command.volume}", writes), is_dry_run=command.dry_run):
             break
     return json_response(msgspec.to_builtins(show_started(backend.store, command, changed)))
 
@@ -86,7 +87,7 @@ async def _move_stack(backend: Leader, command: StartVolumeOperation, id_: str) 
             left=stack_data.list_left(data, target.id, names),
         )
         set_result(backend, json_response(shown))
-        if not changed or command.dry_run or (await backend.propose((group,))).accepted[0]:
+        if not changed or await try_commit(backend, group, is_dry_run=command.dry_run):
             return shown
     left = stack_data.list_left(_survey_stack(backend.store, command.stack), "", ())
     return StackMovedView(id="", changed=False, volumes=[], node="", left=left)

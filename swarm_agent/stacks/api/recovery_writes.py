@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.core.api.backend import Leader, Reader
+from swarm_agent.core.api.leader.dry_runs import try_commit
 from swarm_agent.core.api.leader.retry_writes import retry_slots
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.query import flag
@@ -26,12 +27,12 @@ async def parse_recover(backend: Reader, request: Request, wanted: str) -> Recov
 async def recover(backend: Leader, command: RecoverService) -> Response:
     await backend.read_barrier()
     while marked := mark(backend, resolve(backend.store, Service, command.service), backend.now()):
-        if command.dry_run:
-            break
         set_result(backend, json_response({"Recovered": True}))
-        if (await backend.propose((Group(marked.id, (Put(marked, marked.version),)),))).accepted[0]:
-            await retry_slots(backend, marked)
+        group = Group(marked.id, (Put(marked, marked.version),))
+        if await try_commit(backend, group, is_dry_run=command.dry_run):
             break
+    if marked and not command.dry_run:
+        await retry_slots(backend, marked)
     return json_response({"Recovered": marked is not None})
 
 

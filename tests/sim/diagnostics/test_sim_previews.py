@@ -241,3 +241,48 @@ def test_previous_level_has_refusals_without_steps(tmp_path):
         assert confirm(shop, page.form).status == 303
         shop.sleep(10)
         assert len(shop.list_containers("web")) == 3
+
+
+@long
+@pytest.mark.parametrize(
+    "line",
+    [
+        "restart web",
+        "stop web",
+        "scale web=3",
+        "stack rollback shop",
+        "volume move shop_data w1",
+        "stack move shop w1",
+        "node remove w1",
+    ],
+)
+def test_dry_run_has_the_refusals_of_its_command(tmp_path, line):
+    with open_project(tmp_path, workers=1) as project:
+        set_availability(project, "w1", "pause")
+        for image in ("web:1", "web:2"):
+            project.up({"web": {"image": image, "volumes": ["data:/data"]}}, volumes={"data": {}})
+        set_availability(project, "w1", "active")
+        project.succeed(f"{line} --dry-run")
+        with refuse_all_writes():
+            results = [project.run(one) for one in (f"{line} --dry-run", line)]
+    assert [(one.code, PLANTED in one.err) for one in results] == 2 * [(2, True)]
+
+
+@long
+@pytest.mark.parametrize(
+    ("module", "options"),
+    [
+        ("swarm_service", {"name": "shop_web", "state": "restarted"}),
+        ("swarm_service", {"name": "shop_web", "state": "rolled_back"}),
+        ("swarm_service", {"name": "shop_web", "state": "absent"}),
+        ("swarm_stack", {"name": "shop", "state": "rolled_back", "deployment": 1}),
+        ("swarm_stack", {"name": "shop", "state": "absent"}),
+        ("swarm_node", {"node": "w1", "availability": "drain"}),
+    ],
+)
+def test_check_mode_has_the_refusals_of_its_module(shop, module, options):
+    release(shop)
+    assert shop.apply(module, check=True, **options)["changed"]
+    with refuse_all_writes():
+        results = [shop.apply(module, check=check, **options) for check in (True, False)]
+    assert [(one.get("failed"), PLANTED in one.get("msg", "")) for one in results] == 2 * [(True, True)]

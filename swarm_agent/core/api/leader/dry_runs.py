@@ -39,6 +39,14 @@ class DryRunLeader:
         return ApplyResult(self._backend.store.index, (True,) * len(groups))
 
 
+async def try_commit(backend: Leader, group: Group, *, is_dry_run: bool) -> bool:
+    """Propose a group, or for a dry run only check it. Return False if another write came first."""
+    if is_dry_run:
+        await check_proposal(backend, (group,))
+        return True
+    return (await backend.propose((group,))).accepted[0]
+
+
 def get_committed(backend: Leader) -> Store:
     """Return the store without the writes of a dry run, because a ``Transaction`` cannot build on those."""
     store: Store | DryRunStore = backend.store

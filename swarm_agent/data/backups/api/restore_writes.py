@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.dry_runs import try_commit
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import time_text
@@ -147,7 +148,7 @@ async def _start(backend: Leader, command: StartVolumeOperation) -> Response:
             shown.append(replace(started, backups=ids) if len(ids) > 1 else started)
         writes = tuple(Put(volume, volume.version) for volume in restores.align_steps(store, planned))
         set_result(backend, response := json_response(shown if command.stack else shown[0]))
-        if command.dry_run or (await backend.propose((Group(group, writes),))).accepted[0]:
+        if await try_commit(backend, Group(group, writes), is_dry_run=command.dry_run):
             return response
 
 

@@ -221,7 +221,7 @@ def register(commands: Any) -> None:
     command.add_argument(
         "--force",
         action="store_true",
-        help="stop and replace a job's active run, even if its schedule forbids that",
+        help="stop and replace a job's active run, instead of waiting for it or failing",
     )
     command.add_argument(
         "--rm",

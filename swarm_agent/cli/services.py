@@ -21,7 +21,7 @@ from swarm_agent.cli.progress import (
     wait_for_services,
     wait_until_empty,
 )
-from swarm_agent.cli.shared_options import add_show_values
+from swarm_agent.cli.shared_options import add_force, add_show_values
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.core.objects.json_types import Json
@@ -229,7 +229,7 @@ def revisions(path: str, arguments: argparse.Namespace) -> None:
 def rollback(path: str, arguments: argparse.Namespace) -> None:
     """Roll a service back to a kept revision, following its rollback policy."""
     timeout = patience(arguments)
-    query = urlencode({"to": arguments.to})
+    query = urlencode({"to": arguments.to, **({"force": 1} if arguments.force else {})})
     call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/rollback?{query}")
     print(f"{arguments.service} is being rolled back to revision {arguments.to}")
     if timeout is not None:
@@ -365,6 +365,7 @@ def register(commands: Any) -> None:
         metavar="NUMBER",
         help="the revision, as numbered by swarmctl revisions",
     )
+    add_force(command)
     add_wait(command)
     command = add_command(commands, "pause", "pause a rolling update", pause)
     _service(command)

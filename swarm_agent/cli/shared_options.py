@@ -15,6 +15,12 @@ def add_show_values(command: argparse.ArgumentParser) -> None:
     )
 
 
+def add_force(command: argparse.ArgumentParser) -> None:
+    command.add_argument(
+        "--force", action="store_true", help="interrupt a running migration or upgrade of data"
+    )
+
+
 def add_waiting_options(command: argparse.ArgumentParser) -> None:
     command.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
     command.add_argument(

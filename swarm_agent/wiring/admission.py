@@ -18,7 +18,6 @@ from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.https.control import http_admission, route_secrets
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
-from swarm_agent.stacks.api import abandon_writes
 from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning import standbys, update_forecast
@@ -32,7 +31,6 @@ ADMISSION = Admission(
         Rule(Service, http_admission.check_service, is_early=True),
         Rule(Service, volume_admission.check_service),
         Rule(changes.DeclaredService, server_admission.check_service),
-        Rule(changes.DeclaredService, abandon_writes.check_update),
         Rule(Node, http_admission.check_node, is_early=True),
         Rule(Node, catalog.check_demotion),
         Rule(changes.NodeRemoval, volume_admission.check_node_removal),

@@ -21,7 +21,7 @@ from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
 from swarm_agent.stacks.deployments.early_failure import EarlyFailure
-from swarm_agent.stacks.deployments.rollback_hold import RollbackHold
+from swarm_agent.stacks.deployments.rollback_hold import RollbackHold, UpgradeHold
 from swarm_agent.stacks.deployments.upgrade_labels import mark_upgrade
 
 CONTROL = ControlExtensions(
@@ -37,7 +37,7 @@ CONTROL = ControlExtensions(
     filters=(RehearsalFilter(), ServerFilter(), HostPathFilter(), VolumeFilter()),
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
     slot_rules=(VolumeSlotRule(),),
-    task_holds=(VolumeHold(), ServerHold(), BackupHold()),
+    task_holds=(VolumeHold(), ServerHold(), BackupHold(), UpgradeHold()),
     update_rules=(VolumeUpdateRule(), RollbackHold(), EarlyFailure()),
     # The core checks ports last in any case. Here, a taken port is reported before an exceeded quota.
     rollback_checks=(http_admission.check_service, must_be_free, quota.check_rollback),

@@ -143,12 +143,10 @@ def test_update_does_not_interrupt_a_task_that_has_outlasted_the_wait(swarm, way
 
     install(swarm, Program(runs_s=600.0))
     assert "has not ended" in release("migrate:1", wait_timeout=5)["msg"]
-    for check in (True, False):
-        advice = release("brief:1", check=check)["msg"].partition("or run swarmctl stop ")[2]
-        assert advice.endswith("migrate")
+    assert release("brief:1", wait_timeout=5)["failed"]
     assert list(list_started(swarm).values()) == [TaskState.RUNNING]
-    assert not swarm.run("swarm_service", name=advice, state="stopped").get("failed")
-    assert not release("brief:1").get("failed")
+    assert not release("brief:1", force=True).get("failed")
+    assert TaskState.RUNNING not in list_started(swarm).values()
 
 
 def test_task_that_fails_after_the_timeout_is_not_restarted(swarm):

@@ -6,7 +6,7 @@ import argparse
 from typing import Any
 
 from swarm_agent.cli.client import add_command
-from swarm_agent.cli.shared_options import add_show_values, add_waiting_options
+from swarm_agent.cli.shared_options import add_force, add_show_values, add_waiting_options
 from swarm_agent.cli.stacks import backups, controls, deploy_commands, moves, removal
 from swarm_agent.cli.stacks.deployment import rollback
 from swarm_agent.cli.stacks.drift import diff, export
@@ -76,6 +76,7 @@ def _add_rollback(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "-y", "--yes", action="store_true", help="on a terminal, do not ask for confirmation"
     )
+    add_force(command)
     add_waiting_options(command)
 
 

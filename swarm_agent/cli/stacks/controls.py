@@ -11,7 +11,7 @@ from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.projects.project_file import FILE
 from swarm_agent.cli.projects.short_names import find_stack, warn_of_outsiders
-from swarm_agent.cli.shared_options import add_waiting_options
+from swarm_agent.cli.shared_options import add_force, add_waiting_options
 from swarm_agent.cli.terminal import ProgressRow, plain, wrap
 from swarm_agent.cli.watching import Sight, watch
 from swarm_agent.core.objects.json_types import Json
@@ -44,10 +44,8 @@ def register(commands: Any, *, is_short: bool) -> None:
         else:
             about = f"name of a service{first} (default: all services of the stack)"
             command.add_argument("names", metavar="SERVICE", nargs="*", help=about)
-        if action in ("stop", "restart"):
-            command.add_argument(
-                "--force", action="store_true", help="has no effect, because volumes are kept"
-            )
+        if action != "start":
+            add_force(command)
         add_stack_option(command)
         command.add_argument("--dry-run", action="store_true", help="show the effect, and change nothing")
         add_waiting_options(command)

@@ -9,7 +9,7 @@ import argparse
 from typing import Any
 
 from swarm_agent.cli.client import add_command, start_login
-from swarm_agent.cli.shared_options import add_engine_option, add_show_values, add_waiting_options
+from swarm_agent.cli.shared_options import add_engine_option, add_force, add_show_values, add_waiting_options
 
 
 def register(commands: Any) -> None:
@@ -117,6 +117,7 @@ def _add_options(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "building them",
     )
     add_engine_option(command)
+    add_force(command)
     command.add_argument(
         "-v",
         "--verbose",

@@ -92,9 +92,8 @@ class _StackReader:
 def plan(path: str, arguments: argparse.Namespace) -> None:
     """Show what deploying the files would change, and where tasks would run, without changing anything."""
     project = load_project(path, arguments)
-    answer = call(
-        path, "POST", to_stack_path(project["Name"], "plan"), _body(project, arguments), STACK_PATIENCE_S
-    )
+    target = to_stack_path(project["Name"], "plan", force=arguments.force)
+    answer = call(path, "POST", target, _body(project, arguments), STACK_PATIENCE_S)
     if arguments.json:
         if not arguments.show_values:
             answer["Changes"] = [hide_in_change(change) for change in answer["Changes"]]
@@ -128,7 +127,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
         began += time.monotonic() - asked
     known += confirmed
     body["KeepLiveFiles"] = not (arguments.yes or confirmed)
-    answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
+    answer = call(path, "POST", to_stack_path(name, "deploy", force=arguments.force), body, STACK_PATIENCE_S)
     brief = is_terminal() and not arguments.verbose
     print_relevant(project["Notes"], answer)
     print_changes(answer, would=False, show_values=arguments.show_values, known=known, brief=brief)
@@ -162,7 +161,7 @@ def _has_writable_files(project: Json) -> bool:
 
 def _confirm_files(path: str, project: Json, arguments: argparse.Namespace) -> list[str]:
     """Ask before live files are replaced or deleted. Return the warnings that the user has accepted."""
-    target = to_stack_path(project["Name"], "plan")
+    target = to_stack_path(project["Name"], "plan", force=arguments.force)
     try:
         planned = call(path, "POST", target, _body(project, arguments), STACK_PATIENCE_S)
     except Failed as error:
@@ -183,7 +182,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
 
     Jobs do not run again. Volumes stay as they are, except for the project's files in writable mounts.
     """
-    name, target = arguments.stack, to_stack_path(arguments.stack, "rollback")
+    name, target = arguments.stack, to_stack_path(arguments.stack, "rollback", force=arguments.force)
     planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True}, STACK_PATIENCE_S)
     print(f"rollback of stack {name} to deployment {planned['To']}:")
     print_changes(planned, would=True, show_values=arguments.show_values, brief=is_terminal())

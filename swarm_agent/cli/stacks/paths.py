@@ -6,8 +6,8 @@ import argparse
 from urllib.parse import quote
 
 
-def to_stack_path(name: str, verb: str = "") -> str:
-    return f"/swarm-agent/stacks/{quote(name, safe='')}{verb and '/'}{verb}"
+def to_stack_path(name: str, verb: str = "", *, force: bool = False) -> str:
+    return f"/swarm-agent/stacks/{quote(name, safe='')}{verb and '/'}{verb}{'?force=1' * force}"
 
 
 def add_stack_argument(command: argparse.ArgumentParser) -> None:

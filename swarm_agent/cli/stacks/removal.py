@@ -8,6 +8,7 @@ import time
 from typing import Any
 
 from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.shared_options import add_force
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.stacks.volume_removal import VolumeRemoval, VolumeRemovalError
 from swarm_agent.cli.terminal import confirm, plain
@@ -25,6 +26,7 @@ def add_options(command: argparse.ArgumentParser) -> None:
         "are kept",
     )
     command.add_argument("-y", "--yes", action="store_true", help="delete the volumes without asking")
+    add_force(command)
     command.add_argument(
         "--timeout",
         type=float,
@@ -37,7 +39,7 @@ def add_options(command: argparse.ArgumentParser) -> None:
 def remove(path: str, arguments: argparse.Namespace) -> None:
     """Remove a stack with its services, networks, secrets and configs."""
     if not arguments.volumes:
-        _remove_stack(path, arguments.stack)
+        _remove_stack(path, arguments)
         return
 
     def send(method: str, target: str, body: Json | None = None) -> Any:
@@ -48,7 +50,7 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     removal = VolumeRemoval(send, Failed, arguments.stack, time.monotonic, time.sleep)
     try:
         _confirm(removal, arguments)
-        _remove_stack(path, arguments.stack)
+        _remove_stack(path, arguments)
         for name in removal.delete(arguments.timeout):
             print(plain(f"volume {name} deleted"), flush=True)
     except VolumeRemovalError as err:
@@ -73,8 +75,8 @@ def _confirm(removal: VolumeRemoval, arguments: argparse.Namespace) -> None:
         raise Failed("nothing was changed")
 
 
-def _remove_stack(path: str, name: str) -> None:
-    answer = call(path, "DELETE", to_stack_path(name))
+def _remove_stack(path: str, arguments: argparse.Namespace) -> None:
+    answer = call(path, "DELETE", to_stack_path(arguments.stack, force=arguments.force))
     for line in answer["Removed"]:
         print(f"{line} removed", flush=True)
     for warning in answer["Warnings"]:

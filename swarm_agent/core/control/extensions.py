@@ -47,6 +47,15 @@ class StartDelay(NamedTuple):
     is_final: bool = False
 
 
+class ProtectedWork(NamedTuple):
+    """What a task does that must not stop halfway. ``text`` completes a sentence about the task."""
+
+    task: Task
+    text: str
+    is_upgrade: bool = False
+    is_presumed: bool = False  # nothing shows whether it has ended, so only another image is kept out
+
+
 class SlotRule:
     """Ties the slots of a replicated service to data that outlasts their tasks."""
 
@@ -67,7 +76,7 @@ class SlotRule:
 
 
 class TaskHold:
-    """Keeps a task from starting or from moving."""
+    """Keeps a task from starting, from moving or from being stopped."""
 
     def keep_previous(self, tx: Transaction, service: Service, task: Task, others: list[Task]) -> bool:
         """Return whether one of the slot's other tasks continues, so that this one must not start."""
@@ -80,6 +89,10 @@ class TaskHold:
     def awaits_stop(self, tx: Transaction, service: Service, task: Task) -> bool:
         """Return whether a pending task is expected to get a node once its slot's old tasks have stopped."""
         return False
+
+    def find_work(self, view: View, service: Service, task: Task, now: int) -> ProtectedWork | None:
+        """Return what a started task does that must not stop halfway."""
+        return None
 
     def delays_drain(self, view: View, task: Task, node: Node | None) -> bool:
         """Return whether a task stays on its draining node, because the feature moves it."""

@@ -406,6 +406,7 @@ class Order(msgspec.Struct, frozen=True):
     credential: ClientCredential | None = None  # of an identity; the leader checks it again
     account: str = ""  # as in ``DeploymentAuthor``
     key: WriteKey | None = None  # level 15
+    force: bool = False  # it may interrupt protected work
 
 
 class CommandReply(msgspec.Struct, frozen=True):

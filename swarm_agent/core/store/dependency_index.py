@@ -8,11 +8,12 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
 
 BACKUP_FIRST = f"{PREFIX}backup-first"  # also the key of the services with this label
+NEEDS = "needs "  # and a lower-case name: the key of the services with any condition on it
 _DEPENDS_ON = f"{PREFIX}depends-on"
 
 
 def list_index_keys(service: Service) -> set[str]:
-    """Return the lower-case names that the conditions ``completed`` may stand for, and ``BACKUP_FIRST``."""
+    """Return the lower-case names that the conditions ``completed`` may stand for, and the other keys."""
     labels = service.spec.labels
     keys = {BACKUP_FIRST} if BACKUP_FIRST in labels else set()
     if _DEPENDS_ON not in labels:
@@ -22,5 +23,7 @@ def list_index_keys(service: Service) -> set[str]:
     except InvalidSpec:  # an index must accept every stored row
         return keys
     prefixes = ("", f"{stack}_") if (stack := labels.get(STACK_LABEL)) else ("",)
-    names = (one.service for one in depends_on if one.condition == "completed")
-    return keys | {(prefix + name).lower() for name in names for prefix in prefixes}
+    for one in depends_on:
+        for name in ((prefix + one.service).lower() for prefix in prefixes):
+            keys |= {name, NEEDS + name} if one.condition == "completed" else {NEEDS + name}
+    return keys

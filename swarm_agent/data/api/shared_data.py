@@ -12,11 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-import msgspec
-
 from swarm_agent.core.api.backend import Reader
+from swarm_agent.core.api.leader.interruptions import add_warnings
 from swarm_agent.core.api.leader.writes import is_idle
-from swarm_agent.core.http.server import Response, json_response
+from swarm_agent.core.http.server import Response
 from swarm_agent.core.objects.data_surveys import (
     DataQuery,
     DataReport,
@@ -63,11 +62,7 @@ class SharedDataCheck:
 
     def add_warnings(self, response: Response) -> Response:
         """Return the command's response, which is empty or a JSON object, with this check's warnings."""
-        if not (self._warnings and response.body):
-            return response
-        body = msgspec.json.decode(response.body)
-        body["Warnings"] = [*(body.get("Warnings") or ()), *_shorten(self._warnings)]
-        return json_response(body, response.status)
+        return add_warnings(response, list(_shorten(self._warnings)))
 
 
 def judge_reports(

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.controller import Controller, PerServiceController, Steps, Wanted
+from swarm_agent.core.control.orchestrator import protection
 from swarm_agent.core.control.orchestrator.slot import is_current
 from swarm_agent.core.control.tasks import aim, at_work, draining, invalid_node, make, shifted
 from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
@@ -111,6 +112,10 @@ def _move_slot(tx: Transaction, service: Service, slot: int | str, node_id: str)
     """Stop the slot's tasks on other nodes first: whatever they still write would be left behind."""
     active = [task for task in tx.at(service.id, slot) if at_work(task)]
     elsewhere = [task for task in active if task.node_id not in ("", node_id)]
+    if any(
+        protection.must_stay(tx, service, task, Key(KeyKind.CLAIM, service.id, slot)) for task in elsewhere
+    ):
+        return
     for task in elsewhere:
         aim(tx, task, TaskState.SHUTDOWN)
     if elsewhere and len(elsewhere) == len(active):

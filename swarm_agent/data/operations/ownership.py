@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
+from swarm_agent.core.control.orchestrator import protection
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.orchestrator.slot import is_current
 from swarm_agent.core.control.scheduler.feasibility import demand_of, static_refusal
@@ -229,14 +230,14 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
     else:
         return _retry_failed(tx, members)
     if not error and not all(operations.is_step_complete(store, *member) for member in members):
-        waits = bool(_describe_one_off(tx, members))
+        waits = bool(_describe_unfinished(tx, members))
         for volume, operation in members:
             if operation.holds and not waits:
                 _replace_tasks(tx, managed.list_tasks(tx.view, volume))
             _wake_at_deadline(tx, volume, operation)
         return False
     if error and members[0][1].deadline <= tx.now:
-        error = _describe_one_off(tx, members) or error
+        error = _describe_unfinished(tx, members) or error
     left = {}  # by volume: the node that it has moved from
     for (volume, operation), changed in zip(members, _end_step(tx, members, error), strict=True):
         if operation.kind == "move" and changed.owner != volume.owner:
@@ -264,8 +265,8 @@ def _retry_rejected(tx: Transaction, left: Mapping[str, str]) -> None:
     tx.view.group(_GROUP)
 
 
-def _describe_one_off(tx: Transaction, members: list[Member]) -> str:
-    """Name a one-off task that delays the step ``stop``. The other tasks keep serving until it has ended."""
+def _describe_unfinished(tx: Transaction, members: list[Member]) -> str:
+    """Name the work that delays the step ``stop``. The other tasks keep serving until it has ended."""
     for volume, operation in members:
         if operation.steps[0] != "stop" or lost_node(tx.view.nodes.get(volume.owner)):
             continue
@@ -273,6 +274,12 @@ def _describe_one_off(tx: Transaction, members: list[Member]) -> str:
             service = tx.view.services.get(task.service_id)
             if service is not None and service.one_off is not None and managed.writes_managed(tx.view, task):
                 return f"stop: the one-off task {task.service_name} is still writing to volume {volume.id}"
+            key = Key(KeyKind.MANAGED_VOLUME, volume.id)
+            if service and operation.kind != "failover" and protection.must_stay(tx, service, task, key):
+                return (
+                    f"stop: task {task.name} has volume {volume.id}, and is needed for a migration or an "
+                    "upgrade of data that has not ended"
+                )
     return ""
 
 

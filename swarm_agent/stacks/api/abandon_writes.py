@@ -14,13 +14,12 @@ from swarm_agent.core.api.leader.service_rows import check_changeable
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import host_name
-from swarm_agent.core.control.changes import DeclaredService
 from swarm_agent.core.control.orchestrator import abandonment, dependencies, jobs
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import AbandonRun
-from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
+from swarm_agent.core.objects.errors import InvalidSpec, Unimplemented
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import Group, Put, Store, View
 from swarm_agent.stacks.api.stack_views import AbandonedView, StartedTaskView
@@ -65,18 +64,6 @@ def _respond(store: Store, service: Service, *, is_abandoned: bool) -> Response:
     ]
     is_complete = dependencies.completed(store, service)
     return json_response(AbandonedView(abandoned=is_abandoned, completed=is_complete, started=started))
-
-
-def check_update(view: View, change: DeclaredService) -> None:
-    """Refuse a new run that would stop the task of an abandoned one, which may be halfway through."""
-    before, after = change
-    if before is None or before.job is None or after.job is None:
-        return
-    if before.job.iteration != after.job.iteration and abandonment.is_still_running(view, before):
-        raise FailedPrecondition(
-            f"job {before.spec.name} has outlasted its client's wait and is still running, and this update "
-            f"would interrupt it: wait until it has ended, or run swarmctl stop {before.spec.name}"
-        )
 
 
 def _mark(view: View, service: Service, now: int) -> Service | None:

@@ -200,7 +200,7 @@ def describe_services(store: Store, stack: Stack | None, services: list[Service]
         failed["Message"] = "; ".join(filter(None, (failed["Message"], wait)))
         failed["Warnings"].append(
             f"service {verdict.service} has failed, and {wait}. If the logs show that no upgrade is running, "
-            f"run swarmctl stack rollback {stack.id}"
+            f"run swarmctl stack rollback {stack.id} --force"
         )
     return found
 

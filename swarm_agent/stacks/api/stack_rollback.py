@@ -9,6 +9,7 @@ from swarm_agent.core.api.leader.writes import run_surveys, set_result
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.causes import decoder
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
 from swarm_agent.core.objects.stored.records import Stack
@@ -55,11 +56,6 @@ def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, 
     plan = restoration.plan_return(backend.store, stack, target)
     if not command.to:
         plan = plan._replace(warnings=targets.describe_default(reviewed, target) + plan.warnings)
-    plan.warnings.extend(
-        f"service {one.spec.name} may still be upgrading its data, which a rollback can damage: "
-        f"first check swarmctl logs {one.spec.name}"
-        for one in restoration.list_interrupted(backend.store, stack, plan, backend.now())
-    )
     draft.restore(stack, plan, f"rollback to deployment {target.number}")
     draft.check()
     return draft, target.number, fingerprint
@@ -123,6 +119,8 @@ async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bo
         draft.check()
         return await draft.commit()
     except UserError as err:
+        if err.cause_code == Cause.WORK_IN_PROGRESS:
+            return True  # the deployment stays in progress, so its watcher asks again
         return await _end(backend, stack, verdict, f"it cannot be rolled back: {err}")
 
 

@@ -1,4 +1,4 @@
-"""Decides which upgrades of data a rollback must not interrupt. Pure.
+"""Decides which upgrades of data a rollback or another change must not interrupt. Pure.
 
 A program that is stopped halfway can leave files that neither image opens. For a task that is an upgrade
 (``upgrades``), the first rule decides:
@@ -13,7 +13,7 @@ A program that is stopped halfway can leave files that neither image opens. For 
 
 from __future__ import annotations
 
-from swarm_agent.core.control.extensions import UpdateRule
+from swarm_agent.core.control.extensions import ProtectedWork, TaskHold, UpdateRule
 from swarm_agent.core.control.orchestrator import upgrades
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Transaction
@@ -35,6 +35,20 @@ _NEVER_CONVERTING = frozenset({"postgres", "redis", "valkey"})
 class RollbackHold(UpdateRule):
     def delay_rollback(self, tx: Transaction, service: Service, blamed_id: str, restored: ServiceSpec) -> int:
         return find_hold(tx.view, service, tx.now, blamed_id, restored)
+
+
+class UpgradeHold(TaskHold):
+    """Protects the same tasks from every other change. One that has made its update fail holds nothing."""
+
+    def find_work(self, view: View, service: Service, task: Task, now: int) -> ProtectedWork | None:
+        status = service.update_status
+        is_blamed = status is not None and status.cause.task_id == task.id
+        if not upgrades.is_upgrade(task) or is_blamed or _find_end(view, service, task, now) <= now:
+            return None
+        is_presumed = task.status.state == TaskState.RUNNING
+        return ProtectedWork(
+            task, "may still be upgrading its data", is_upgrade=True, is_presumed=is_presumed
+        )
 
 
 def never_converts(spec: ServiceSpec) -> bool:

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.core.control.orchestrator import upgrades
+from swarm_agent.core.control.orchestrator import protection, upgrades
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.slot import newest
 from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.labels.options import INTERRUPTIBLE
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -60,7 +61,8 @@ def find_outage(view: View, service: Service, now: int) -> ReleaseOutage | None:
             subject = "a replica of service" if any(one.ready for one in tasks) else "service"
             advice = f"The label {upgrades.DEADLINE_LABEL} limits this wait"
             what = f"{subject} {spec.name} is down, and {cause}"
-            return ReleaseOutage(task, what, f"{advise_rollback(view, spec)}. {advice}")
+            way_back = advise_rollback(view, spec, is_upgrade=upgrades.is_upgrade(task))
+            return ReleaseOutage(task, what, f"{way_back}. {advice}")
     return None
 
 
@@ -74,8 +76,14 @@ def _measure_outage(service: Service, slot: list[Task], now: int) -> int:
     return now - max(task.created_at, task.start_after, *ends)
 
 
-def advise_rollback(view: View, spec: ServiceSpec) -> str:
+def advise_rollback(view: View, spec: ServiceSpec, *, is_upgrade: bool) -> str:
     """Return the advice for a broken release. A stack of the docker CLI has no history to return to."""
     stack = view.stacks.get(spec.labels.get(STACK_LABEL, ""))
-    rollback = f"swarmctl stack rollback {stack.id}" if stack else f"docker service rollback {spec.name}"
+    if stack is not None:
+        rollback = f"swarmctl stack rollback {stack.id}{' --force' * is_upgrade}"
+    elif is_upgrade and protection.is_enabled(view):
+        permit = f"docker service update --detach --label-add {INTERRUPTIBLE}=true {spec.name}"
+        rollback = f"{permit}, and then docker service rollback {spec.name}"
+    else:
+        rollback = f"docker service rollback {spec.name}"
     return f"if swarmctl logs {spec.name} shows a fault, run {rollback}"

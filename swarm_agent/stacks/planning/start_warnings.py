@@ -39,7 +39,7 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
     if outage := find_outage(view, service, now):
         yield str(outage)
     elif upgrades.DEADLINE_LABEL not in service.spec.labels and any(_is_slow(task, now) for task in tasks):
-        advice = advise_rollback(view, service.spec)
+        advice = advise_rollback(view, service.spec, is_upgrade=True)
         yield f"service {name} is not ready yet. Its new image {MAY_UPGRADE}; {advice}"
     finished = (task for task in tasks if has_finished(service, task))
     remedy = f"see swarmctl logs {name}. If it is a server or a worker, write restart: always"

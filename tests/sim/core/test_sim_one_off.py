@@ -102,7 +102,9 @@ def test_stack_and_quota_ignore_one_off_tasks():
         assert "-run-" not in f"{response} {cluster.store.stacks.get('shop')}"
         await cluster.until_running("shop_api", 1)
         assert all(client.task.ready for client in clients)
-        assert not (await cluster.api("DELETE", policies.STACK))["Warnings"]
+        with pytest.raises(ApiError, match="-run-"):
+            await cluster.api("DELETE", policies.STACK)
+        assert not (await cluster.api("DELETE", f"{policies.STACK}?force=1"))["Warnings"]
         assert not len(cluster.store.services)
 
     policies.play(story)
@@ -129,7 +131,7 @@ def test_lost_task_is_not_replaced(cause):
         cluster = world.cluster
         await cluster.start(1, 2)
         await cluster.create("web", 0, TaskTemplate=ON_WORKERS)
-        client = await Client(cluster).start("web")
+        client = await Client(cluster).start("web", Tty=True)  # without a terminal, a drain waits for it
         first = client.task.id
         if cause == "drain":
             await cluster.set_node(client.host.name, Availability="drain")
@@ -248,7 +250,7 @@ def test_move_ends_a_reader_and_no_task_starts_on_the_old_copy():
         cluster = world.cluster
         _, other = await world.deploy()
         await world.request("move", Node=other)
-        reader = await Client(cluster).start("db")
+        reader = await Client(cluster).start("db", Tty=True)
         await world.reach("stop")
         late = await Client(cluster).create("db")
         await world.settle()

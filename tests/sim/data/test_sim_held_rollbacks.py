@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.core.objects.enums import TaskState
 from tests.lib.fake_engine import Program
+from tests.lib.sim_host import ApiError
 from tests.sim.stacks.test_sim_finishing import deploy, play
 from tests.sim.stacks.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.stacks.test_sim_release_checks import list_ready
@@ -46,8 +47,8 @@ def test_crash_of_another_service_does_not_interrupt_an_upgrade(web):
         failed = await inspect(c, "web")
         assert "the rollback waits up to 30m for shop_db" in failed["Message"]
         assert "swarmctl stack rollback shop" in failed["Warnings"][-1]
-        planned = await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"DryRun": True})
-        assert "shop_db may still be upgrading its data" in str(planned["Warnings"])
+        with pytest.raises(ApiError, match=r"shop_db .* may still be upgrading its data"):
+            await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"DryRun": True})
         outcome = await asyncio.wait_for(release, 60)
         assert (outcome["State"], outcome["Service"]) == ("rolled back", "shop_web")
         assert [bool(task.status.started_at) for task in list_upgrades(c, "db")] == [True]

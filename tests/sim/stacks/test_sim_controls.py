@@ -140,8 +140,7 @@ def test_stop_and_restart_keep_the_volume_of_an_image(project):
 def test_modules_accept_force_but_do_not_need_it(project, module, name):
     project.cluster["m1"].engine.registry["db:1"] = Program(config={"Volumes": {"/data": {}}})
     project.up({"db": {"image": "db:1"}})
-    for state in ("started", "absent"):
-        assert "force: needs state" in project.apply(module, name=name, state=state, force=True)["msg"]
+    assert "force: has no effect" in project.apply(module, name=name, state="started", force=True)["msg"]
     for state, count, force in (("restarted", 1, True), ("stopped", 0, False)):
         result = project.apply(module, name=name, state=state, force=force)
         assert (result.get("msg"), result["changed"], len(project.list_containers())) == (None, True, count)
@@ -173,10 +172,10 @@ def test_timeout_explains_the_time_for_an_upgrade(project):
     output = project.run("deploy --resolve-image never --rollback-on-failure --timeout 70")
     assert output.code == 4
     assert "up to 30m to start" in output.err
-    assert "run swarmctl stack rollback shop" in output.err
-    errors = project.succeed("stack rollback shop").err
-    assert "shop_db may still be upgrading its data, which a rollback can damage" in errors
-    assert errors.count("upgrading") == 1  # the former image gets no time for an upgrade
+    assert "run swarmctl stack rollback shop --force" in output.err
+    assert (
+        "upgrading" not in project.succeed("stack rollback shop --force").err
+    )  # the former image gets no time for an upgrade
 
 
 def test_worker_that_exits_with_0_after_a_release_gets_a_warning(project):

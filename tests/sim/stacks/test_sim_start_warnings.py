@@ -75,8 +75,10 @@ def test_outage_for_an_upgrade_is_reported_after_two_minutes(project):
     result = project.apply("swarm_stack", name="shop", **options)
     for text in (waited.err, finding["What"] + finding["Do"], result["msg"]):
         assert text.count("service shop_web is down") == 1
-        assert "run swarmctl stack rollback shop. The label swarm-agent.update.progress-deadline" in text
-    project.succeed("stack rollback shop")
+        assert (
+            "run swarmctl stack rollback shop --force. The label swarm-agent.update.progress-deadline" in text
+        )
+    project.succeed("stack rollback shop --force")
     assert (project.list_states(), find_stuck(project)) == ({"web": "healthy 1/1"}, None)
 
 

@@ -250,6 +250,7 @@ class ContainerController:
         self._setup.context = self._setup.context._replace(image=own or self._image)
         if not step.image:
             step.local_image = own
+        self._report_detail("its init container is running", Cause.INIT_CONTAINER)
         try:
             await step.run(self._setup)
             if step.image:
@@ -259,6 +260,8 @@ class ContainerController:
             if self._release_lease(step.container.state.id):
                 raise TaskFailed(ENDED, err.exit_code).with_cause(Cause.LEASE_EXPIRED) from err
             raise TaskFailed(str(err), err.exit_code) from err
+        finally:
+            self._report_detail("")
         self._release_lease(step.container.state.id)
 
     async def _wait_until_ready(self, reporter: _HealthReporter) -> None:

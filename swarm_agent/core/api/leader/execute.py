@@ -26,6 +26,7 @@ from swarm_agent.core.api.leader.dry_runs import DryRunLeader
 from swarm_agent.core.api.leader.repetition import WriteAttempt
 from swarm_agent.core.api.leader.writes import ActingLeader
 from swarm_agent.core.api.local_accounts import find_account
+from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.write_keys import read_key
 from swarm_agent.core.http.server import HttpError, Request, Response, error_response
 from swarm_agent.core.objects import commands
@@ -103,12 +104,13 @@ async def _run_as(
     command, added = order.command, backend.extensions.api.load_manager()
     check_space(backend.store, command)
     if identity is None or identity.is_admin:
-        return await ActingLeader(backend, attempt, order.by, account=order.account).run(_run, command)
+        admin = ActingLeader(backend, attempt, order.by, account=order.account)
+        return await admin.run(_run, command, force=order.force)
     authorizer = added.require_authorizer()
     if answer := added.questions.get(type(command)):
         return await answer(authorizer.scope(backend, identity), command)
     authorizer.check_command(backend.store, identity, command)
-    return await ActingLeader(backend, attempt, order.by, identity).run(_run, command)
+    return await ActingLeader(backend, attempt, order.by, identity).run(_run, command, force=order.force)
 
 
 async def at_leader(backend: Reader, request: Request, command: AnyCommand, key: str = "") -> Response:
@@ -120,7 +122,8 @@ async def at_leader(backend: Reader, request: Request, command: AnyCommand, key:
         NoLeader: no manager leads; nothing was done.
     """
     bound = await read_key(backend, request, key)
-    return await _send(get_unscoped(backend), request.client, command, request.credential, bound)
+    force = flag(request, "force")
+    return await _send(get_unscoped(backend), request.client, command, request.credential, bound, force=force)
 
 
 async def _send(
@@ -129,12 +132,14 @@ async def _send(
     command: AnyCommand,
     credential: ClientCredential | None = None,
     key: WriteKey | None = None,
+    *,
+    force: bool = False,
 ) -> Response:
     own = backend.store.nodes.get(backend.node_id)
     host = own.description.hostname if own is not None else backend.node_id
     is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
     account = await find_account(client) if is_deployment else ""
-    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}", key)
+    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}", key, force)
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader
             return await _carry_out(backend, order)

@@ -14,7 +14,7 @@ from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.views import host_name, time_text
 from swarm_agent.core.control import private_ports
 from swarm_agent.core.control.changes import ServiceTransition
-from swarm_agent.core.control.orchestrator import abandonment, jobs
+from swarm_agent.core.control.orchestrator import jobs, protection
 from swarm_agent.core.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.slot_volumes import is_tracked
@@ -130,7 +130,9 @@ async def run(backend: Leader, command: RunJob) -> Response:
         backend.admission.check(backend.store, ServiceTransition(now, changed))
         if not command.force:
             check_overlap(backend.store, now)
-        iteration, replaced = changed.job.iteration, _describe_active_run(backend.store, now)
+        holds = backend.controllers.extensions.task_holds
+        waits = not command.force and any(protection.list_work(backend.store, holds, now, backend.now()))
+        iteration, replaced = changed.job.iteration, "" if waits else _describe_active_run(backend.store, now)
         return [Put(changed, now.version)]
 
     def respond() -> Response:
@@ -143,12 +145,7 @@ async def run(backend: Leader, command: RunJob) -> Response:
 
 
 def check_overlap(store: Store, service: Service) -> None:
-    """Raise if the service is a job whose schedule forbids replacing its active run, or if that is abandoned."""
-    if abandonment.is_still_running(store, service):
-        raise FailedPrecondition(
-            f"the {_describe_active_run(store, service)} has outlasted its client's wait, and is still active: "
-            f"wait for it, or stop and replace it with swarmctl run --force {service.spec.name}"
-        )
+    """Raise if the service is a job whose schedule forbids replacing its active run."""
     schedule = options(service.spec.labels).schedule
     if schedule is None or schedule.overlap != "forbid":
         return

@@ -26,6 +26,7 @@ from swarm_agent.core.objects import features, ports
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.labels import host_paths, http_routes, recommended
 from swarm_agent.core.objects.labels.options import (
+    INTERRUPTIBLE,
     PREFIX,
     SOCKET_LABEL,
     find_new_label,
@@ -135,7 +136,7 @@ def updated(
     )
     changed = private_ports.remember_addresses(now, changed)
     changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
-    if _runs_again(now, spec):
+    if _runs_again(now, spec) and not _changes_only_protection(now, changed):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
     backend.admission.check(view, ServiceTransition(now, changed))
@@ -228,6 +229,15 @@ def _changes_only_implied_labels(old: ServiceSpec, new: ServiceSpec) -> bool:
     if old.labels == new.labels or changed - implied_labels:
         return False
     return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))
+
+
+def _changes_only_protection(before: Service, after: Service) -> bool:
+    """The label that permits an interruption starts no run, because the next command would interrupt that."""
+    changed = {label for label, _ in before.spec.labels.items() ^ after.spec.labels.items()}
+    is_same = before.revision_id == after.revision_id and defaults.job(before.spec) == defaults.job(
+        after.spec
+    )
+    return is_same and changed == {INTERRUPTIBLE}
 
 
 def _no_circle(view: View, service: Service) -> None:

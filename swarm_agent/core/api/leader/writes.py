@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar, cast
 
 from swarm_agent.core.api.backend import Leader
+from swarm_agent.core.api.leader.interruptions import InterruptionGuard
 from swarm_agent.core.api.leader.repetition import Result, WriteAttempt
 from swarm_agent.core.http.server import Response
 from swarm_agent.core.objects.base import Record
-from swarm_agent.core.objects.errors import AlreadyExists, OutOfSequence
+from swarm_agent.core.objects.errors import AlreadyExists, NoLeader, OutOfSequence
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import DeploymentAuthor
@@ -79,6 +81,7 @@ class ActingLeader:
         self.attempt = attempt
         self._by = by
         self._deployer = identity
+        self._interruptions = InterruptionGuard(None, is_forced=False)
         self.admission = backend.admission
         self._surveys = [begin(backend) for begin in self.admission.surveys]
         self.author = DeploymentAuthor(
@@ -88,11 +91,26 @@ class ActingLeader:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
 
-    async def run(self, handler: Callable[[Leader, C], Awaitable[Response]], command: C) -> Response:
+    async def run(
+        self, handler: Callable[[Leader, C], Awaitable[Response]], command: C, *, force: bool = False
+    ) -> Response:
+        """``force``: the command may interrupt protected work."""
+        self._interruptions = InterruptionGuard(command, is_forced=force)
         response = await handler(cast("Leader", self), command)
+        if force:
+            await self._end_waits()
         for survey in self._surveys:
             response = survey.add_warnings(response)
-        return response
+        return self._interruptions.add_warnings(response)
+
+    async def _end_waits(self) -> None:
+        """Interrupt the work that earlier changes wait for. After an election, it stays protected."""
+        backend = self._backend
+        with contextlib.suppress(NoLeader):  # the command itself has been carried out
+            holds = backend.controllers.extensions.task_holds
+            while groups := self._interruptions.list_releases(backend.store, holds, backend.now()):
+                if all((await backend.propose(groups, self._by, "")).accepted):
+                    return
 
     async def propose(self, groups: tuple[Group, ...], did: str = "") -> ApplyResult:
         admitted = self.admit(groups)  # first, so that no error tells whether a foreign image exists
@@ -105,7 +123,8 @@ class ActingLeader:
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         for policy in self.admission.policies:
             groups = policy.admit(self._backend.store, groups, self._deployer)
-        return groups
+        holds = self._backend.controllers.extensions.task_holds
+        return self._interruptions.admit(self._backend.store, holds, groups, self._backend.now())
 
     async def survey(self, specs: Sequence[ServiceSpec]) -> bool:
         """Return whether a survey has waited for the nodes."""

@@ -31,7 +31,12 @@ def has_started(task: Task) -> bool:
 
 def is_still_running(view: View, service: Service) -> bool:
     """Return whether an abandoned run has a task that goes on."""
-    return is_abandoned(service) and any(map(has_started, view.tasks.by("service", service.id)))
+    job, tasks = service.job, view.tasks.by("service", service.id)
+    return (
+        job is not None
+        and job.is_abandoned
+        and any(has_started(t) for t in tasks if t.iteration == job.iteration)
+    )
 
 
 def must_withdraw(service: Service, task: Task) -> bool:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.controller import Controller, Steps, Wanted
 from swarm_agent.core.control.memory import Memory
+from swarm_agent.core.control.orchestrator import protection
 from swarm_agent.core.control.orchestrator.recovery import carry_recovery
 from swarm_agent.core.control.orchestrator.restart import carry_failures, delay, ended_at
 from swarm_agent.core.control.orchestrator.slot import is_current, newest
@@ -197,7 +198,8 @@ def drain(p: Transaction, node_id: str) -> Steps:
             continue
         if any(hold.delays_drain(p.view, task, node) for hold in p.extensions.task_holds):
             continue
-        leaving.append((service, task))
+        if not protection.must_stay(p, service, task, Key(KeyKind.DRAIN, node_id)):
+            leaving.append((service, task))
     begun = False
     try:
         for service, task in leaving:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from swarm_agent.core.control.controller import Steps
+from swarm_agent.core.control.orchestrator import protection
 from swarm_agent.core.control.orchestrator.abandonment import is_abandoned
 from swarm_agent.core.control.orchestrator.job_timeout import has_timed_out
 from swarm_agent.core.control.orchestrator.slot import given_up, newest
 from swarm_agent.core.control.tasks import aim, draining, live, lost_node, make, stopped
-from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
@@ -38,8 +39,11 @@ def slot_keys(view: View, service: Service) -> Iterator[str]:
     return (n.id for n in view.nodes.all() if gets(service, n))
 
 
-def fill(p: Transaction, service: Service, node_id: str) -> None:
-    """Create the task that a node should have, or end those that it should not."""
+def fill(p: Transaction, service: Service, node_id: str, *, is_due: bool = False) -> None:
+    """Create the task that a node should have, or end those that it should not.
+
+    ``is_due``: the caller knows that no earlier run of a job is left to finish.
+    """
     node = p.view.nodes.get(node_id)
     tasks = p.at(service.id, node_id)
     if node is None:
@@ -47,11 +51,15 @@ def fill(p: Transaction, service: Service, node_id: str) -> None:
             p.delete(task)  # the node is no longer part of the swarm
         return
     if not keeps(service, node):
+        key = Key(KeyKind.SLOT, service.id, node_id)
         for task in tasks:
-            if live(task) and not _done(service, task):
+            may_end = lost_node(node) or not protection.must_stay(p, service, task, key)
+            if live(task) and not _done(service, task) and may_end:
                 aim(p, task, TaskState.SHUTDOWN)
         return
     if gets(service, node) and not _has(service, tasks):
+        if not is_due and protection.has_earlier_run(p.view, service):
+            return
         # the node was drained and is active again: let the old task stop first
         leaving = any(not stopped(p.view, t) for t in tasks)
         make(p, service, node_id, ready=leaving, cause="create")
@@ -79,5 +87,5 @@ def reconcile(p: Transaction, service: Service, present: Container[int | str] = 
     gone = {t.preset for t in p.view.tasks.by("service", service.id)} - {n.id for n in nodes}
     wanting = (n.id for n in nodes if n.id not in present or n.spec.availability != "active")
     for node_id in [*sorted(gone), *wanting]:
-        fill(p, service, node_id)
+        fill(p, service, node_id, is_due=True)
         yield None

@@ -1,7 +1,7 @@
 """Jobs: tasks that run to completion, a total number with limited concurrency or one per node; and schedules.
 
 Each run has an iteration number. An update, a due time of the job's schedule or a manual start begins a new run. Tasks of other iterations are
-history.
+history. A run starts no task while one of an earlier run is left to finish (``protection``).
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.control.controller import Scanned, Steps
-from swarm_agent.core.control.orchestrator import abandonment, global_, job_timeout
+from swarm_agent.core.control.orchestrator import abandonment, global_, job_timeout, protection
 from swarm_agent.core.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
@@ -30,7 +30,7 @@ MAX_MISSED = 6
 class Run:
     """The state of the slots in a job's current run. Kept in ``Memory.slots``, so that only changed slots have to be examined again."""
 
-    __slots__ = ("begun", "busy", "changed", "complete", "lost", "open_from", "stamp", "timed_out")
+    __slots__ = ("begun", "busy", "changed", "complete", "earlier", "lost", "open_from", "stamp", "timed_out")
 
     def __init__(self, stamp: object, slot_keys: set[int | str]) -> None:
         self.stamp = stamp  # everything besides tasks and nodes that the state depends on
@@ -38,6 +38,7 @@ class Run:
         self.complete: set[int | str] = set()
         self.busy: set[int | str] = set()
         self.lost: set[int | str] = set()  # failed, and not restarted any more
+        self.earlier: set[int | str] = set()  # a task of an earlier run is left to finish
         self.begun = False  # whether any slot has had a task
         self.timed_out: set[int | str] = set()
         self.open_from = 0  # all slots below are complete, busy or lost
@@ -76,9 +77,11 @@ def reconcile(p: Transaction, service: Service) -> Steps:
     is_kept = service.id in p.memory.slots
     for slot_key in sorted(run.changed):
         run.changed.discard(slot_key)
-        run.note(service, slot_key, _reconcile_slot(p, service, slot_key))
+        run.note(service, slot_key, _reconcile_slot(p, service, slot_key, run))
         yield Scanned(2 * AGAIN) if is_kept else None
-    if waits_for_its_time(service):
+    if run.earlier:  # such a task may also be given up without ending, as on a lost node
+        p.wake_by(Key(KeyKind.SERVICE, service.id), p.now + protection.POLL)
+    if run.earlier or waits_for_its_time(service):
         return
     if defaults.is_global(service.spec):
         yield from global_.reconcile(p, service)
@@ -108,16 +111,20 @@ def _look(p: Transaction, service: Service) -> Run:
     return run
 
 
-def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> list[Task]:
+def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str, run: Run) -> list[Task]:
     """Reconcile one slot; returns its tasks of the current run, except those that are being removed."""
     tasks = p.at(service.id, slot_key)
     iteration = service.job.iteration if service.job is not None else 0
     before = p.puts
+    run.earlier.discard(slot_key)
     for task in tasks:
         if task.desired_state == TaskState.REMOVE:
             forget_removed(p, task)
         elif task.iteration != iteration and at_work(task):
-            forget_removed(p, aim(p, task, TaskState.REMOVE))
+            if protection.must_wait(p, service, task, Key(KeyKind.SLOT, service.id, slot_key)):
+                run.earlier.add(slot_key)
+            else:
+                forget_removed(p, aim(p, task, TaskState.REMOVE))
     mine = [t for t in tasks if t.iteration == iteration and t.desired_state != TaskState.REMOVE]
     for task in mine if any(t.status.state == TaskState.COMPLETE for t in mine) else ():
         if at_work(task):

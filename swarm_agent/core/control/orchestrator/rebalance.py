@@ -20,6 +20,7 @@ import msgspec
 
 from swarm_agent.core.control.controller import Later, PerServiceController, Steps, Wanted
 from swarm_agent.core.control.memory import Memory
+from swarm_agent.core.control.orchestrator import protection
 from swarm_agent.core.control.orchestrator.drain import move
 from swarm_agent.core.control.orchestrator.update import going, is_limited_per_node
 from swarm_agent.core.control.scheduler.feasibility import preferences_of, spread_of
@@ -335,6 +336,7 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> Ite
             and task.revision_id == service.revision_id
             and task.node_id in p.usage.rows
             and not draining(p.view.nodes.get(task.node_id))
+            and not protection.must_stay(p, service, task, Key(KeyKind.REBALANCE, service.id))
         ):
             standing[task.node_id].append(task)
     for tasks in standing.values():

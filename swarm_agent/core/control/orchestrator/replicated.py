@@ -6,7 +6,7 @@ A new slot gets the first of these numbers that is free:
 2. Those whose data was still in use when the service was removed or scaled to 0 (``SlotRule``).
 3. The lowest number, or the next one above all others if a ``SlotRule`` keeps the slots in order.
 
-``surplus`` chooses the slots to remove.
+``surplus`` chooses the slots to remove. Each stays until its task has finished any protected work.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from collections.abc import Iterable, Iterator
 
 from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.impairment import list_writable_mounts
-from swarm_agent.core.control.orchestrator import surplus
+from swarm_agent.core.control.orchestrator import protection, surplus
 from swarm_agent.core.control.orchestrator.slot import taken
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.tasks import aim, make, stopped
-from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -103,8 +103,13 @@ def _has_stopping_writer(tx: Transaction, service: Service, slot: int) -> bool:
 
 
 def _remove_slots(tx: Transaction, service: Service, index: SlotIndex, slots: Iterable[int]) -> Steps:
-    for slot in slots:
-        for task in tx.at(service.id, slot):
+    key = Key(KeyKind.SERVICE, service.id)
+    is_needed = not defaults.replicas(service.spec) and protection.is_needed(tx, service, key)
+    for slot in () if is_needed else slots:
+        tasks = tx.at(service.id, slot)
+        if any(protection.must_wait(tx, service, task, key) for task in tasks):
+            continue
+        for task in tasks:
             aim(tx, task, TaskState.REMOVE)
         if defaults.replicas(service.spec):  # after a scaling to 0, the same slots return
             for rule in tx.extensions.slot_rules:

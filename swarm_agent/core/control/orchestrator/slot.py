@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.names import names_itself
-from swarm_agent.core.control.orchestrator import abandonment, dependencies, job_timeout
+from swarm_agent.core.control.orchestrator import abandonment, dependencies, job_timeout, protection
 from swarm_agent.core.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.core.control.orchestrator.recovery import carry_recovery, pass_to_replacement
 from swarm_agent.core.control.orchestrator.restart import (
@@ -148,7 +148,7 @@ def is_current(p: Transaction, service: Service, task: Task) -> bool:
 def _check(p: Transaction, service: Service, task: Task) -> None:
     """Handle a live task that has ended, lost its node or may not stay there, and create the next one if necessary."""
     if service.job is not None and task.iteration != service.job.iteration:
-        _end_earlier_run(p, task)
+        _end_earlier_run(p, service, task)
     elif task.status.state.terminal:
         if not (task.status.state == TaskState.COMPLETE and defaults.is_job(service.spec)):
             _ended(p, service, task)
@@ -160,10 +160,12 @@ def _check(p: Transaction, service: Service, task: Task) -> None:
         aim(p, task, TaskState.SHUTDOWN)
 
 
-def _end_earlier_run(p: Transaction, task: Task) -> None:
-    """Remove a task of a job's earlier run if it is still active, else keep it as history. Nothing follows it."""
+def _end_earlier_run(p: Transaction, service: Service, task: Task) -> None:
+    """Remove an active task of a job's earlier run, unless it is protected. An ended one stays as history."""
     if at_work(task):
-        aim(p, task, TaskState.REMOVE)
+        key = Key(KeyKind.SLOT, service.id, task.slot_key)
+        if not protection.must_wait(p, service, task, key):
+            aim(p, task, TaskState.REMOVE)
     elif task.status.state != TaskState.COMPLETE:
         aim(p, task, TaskState.SHUTDOWN)
 
@@ -171,13 +173,14 @@ def _end_earlier_run(p: Transaction, task: Task) -> None:
 def _check_node(p: Transaction, service: Service, task: Task) -> None:
     """Replace a task whose node is lost, is drained or no longer suits it."""
     node = p.view.nodes.get(task.node_id)
-    why = lost_node(node)
+    why, key = lost_node(node), Key(KeyKind.SLOT, service.id, task.slot_key)
     if why:
         _lost(p, service, task, why)
     elif draining(node):
-        if defaults.is_job(service.spec) or task.preset:
-            _lost(p, service, task, "drain")  # other tasks are moved by ``drain``, a few at a time
-    elif misplaced(p.view, task, p.usage.revision(task)):
+        is_own = defaults.is_job(service.spec) or task.preset  # ``drain`` moves the others, a few at a time
+        if is_own and not protection.must_stay(p, service, task, key):
+            _lost(p, service, task, "drain")
+    elif misplaced(p.view, task, p.usage.revision(task)) and not protection.must_stay(p, service, task, key):
         evict(p, service, task)
 
 

@@ -15,7 +15,7 @@ import msgspec
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
-from swarm_agent.core.control.orchestrator import dependencies, global_, upgrades
+from swarm_agent.core.control.orchestrator import dependencies, global_, protection, upgrades
 from swarm_agent.core.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.orchestrator.update_placement import (
@@ -331,6 +331,8 @@ def _hand_out(
     """
     config = rules.config
     key = Key(KeyKind.SERVICE, service.id)
+    if protection.is_needed(p, service, key, before=rules.since):  # later work may need the new revision
+        return []
     resting = touched.resting(config.delay, p.now)
     if resting:
         p.wake(key, min(resting))
@@ -341,11 +343,18 @@ def _hand_out(
     down.update(n for n in seen.idle if n in older)
     in_order = heapq.merge(sorted(dirty), (n for n in seen.list_older() if n in older))
     candidates = itertools.chain(sorted(down), (n for n in in_order if n not in down))
+    free = (
+        n
+        for n in candidates
+        if not any(
+            protection.must_wait(p, service, old, key) for old in (dirty[n] if n in dirty else [older[n]])
+        )
+    )
     numbers = []
     first = config.order == "start-first"
     # with start-first, the new task runs next to the old one, so the old one counts if the number per node is limited
     strict = first and is_limited_per_node(service)
-    for number in itertools.islice(candidates, room):
+    for number in itertools.islice(free, room):
         leaving = dirty[number] if number in dirty else [older[number]]
         for old in leaving if not strict else ():
             if old.node_id:

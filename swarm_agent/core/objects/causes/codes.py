@@ -18,6 +18,7 @@ class Cause(StrEnum):
     NOT_LISTENING = "not_listening"  # it accepts no connections for its route yet; also of an update
     STILL_UNHEALTHY = "still_unhealthy"  # it is unhealthy, but within its start timeout
     FINISHED = "finished"  # it exited with 0, and nothing had asked it to stop
+    INIT_CONTAINER = "init_container"  # it waits for its init container to exit
     PULL_STALLED = "pull_stalled"
     REQUEST_REFUSED = "request_refused"  # it responded with 4xx where the previous task gave 2xx
     JOB_TIMEOUT = "job_timeout"  # the run of its job exceeded the time limit
@@ -45,6 +46,7 @@ class Cause(StrEnum):
     NO_FREE_ADDRESS = "no_free_address"
     ADDRESS_IN_USE = "address_in_use"
     BACKUP_RUNNING = "backup_running"
+    WORK_IN_PROGRESS = "work_in_progress"  # the change would interrupt a migration or an upgrade of data
     NO_LEADER = "no_leader"  # or a node has yet to connect to the new one
     OUT_OF_SEQUENCE = "out_of_sequence"
     UNKNOWN_ROUTE = "unknown_route"

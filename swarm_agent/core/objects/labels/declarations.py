@@ -397,6 +397,11 @@ OPTIONS = {
     "backup-first": ServiceLabel("backup_first", LabelValue(_parse_switch, "`true`, `false`"), _FREE, _PUBLIC,
         "A migration starts only after [a backup](../backups.md#back-up-before-a-schema-change) "
         "of the volumes it depends on."),
+    "interruptible": ServiceLabel("interruptible", LabelValue(_parse_switch, "`true`, `false`"),
+        _FREE, _PUBLIC,
+        "`true` lets any change stop a [running migration](service-rules.md#work-that-is-not-interrupted). "
+        "`false` also protects the runs of a schedule, and of a service that ends by itself.",
+        is_new=True),
     "pre-start": ServiceLabel("pre_start.command", _COMMAND, _FREE, _SECRET,
         "Runs an init container with the task's environment, mounts and networks. It must exit with 0."),
     "pre-start.image": ServiceLabel("pre_start.image", LabelValue(_text, "an image"),

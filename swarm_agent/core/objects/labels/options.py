@@ -42,6 +42,7 @@ SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
 SECRET_LABELS = frozenset(PREFIX + key for key, one in OPTIONS.items() if one.secrecy is LabelSecrecy.SECRET)
 DEFAULTS = f"{PREFIX}defaults"
 DATA_PLACEMENT = f"{PREFIX}placement.data"
+INTERRUPTIBLE = f"{PREFIX}interruptible"
 LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
@@ -145,6 +146,7 @@ class Options(NamedTuple):
     min_healthy: MinHealthy | None = None
     depends_on: tuple[Dependency, ...] = ()
     backup_first: bool = False
+    interruptible: bool | None = None  # None: the kind of service decides
     pre_start: PreStart | None = None
     defaults: str = "docker"
     logs: str = "rotate"

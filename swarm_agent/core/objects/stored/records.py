@@ -394,6 +394,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     stopped_at: int = 0  # since when it should have no tasks, whatever its spec states
     stops_after: tuple[str, ...] = ()  # ids of the dependents that were stopped with it
     started_at: int = 0  # of the last request to start it, which frees its ended slots
+    interrupted_at: int = 0  # a forced change has ended the protection of earlier tasks; level 15
     kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
     image_paths: tuple[str, ...] = ()  # where any of its images has had data; level 15
     awaited: bool = False  # the files of its last deployment wait for it to complete; level 15

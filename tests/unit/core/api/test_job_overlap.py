@@ -21,7 +21,7 @@ FORBID = {f"{PREFIX}schedule": "0 3 * * *", f"{PREFIX}schedule.overlap": "forbid
 async def start_job(home, labels, **more):
     keep_jobs_running(home)
     await create(home, {**JOB, "Labels": labels, **more})
-    if labels:
+    if f"{PREFIX}schedule" in labels:
         assert await home.ask("POST", RUN) == (200, {"Iteration": 1, "Warnings": []})
         home.backend.settle()
     return get_running(home)
@@ -59,7 +59,9 @@ def test_run_that_has_ended_is_no_obstacle(tmp_path, state):
     play(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("labels", [{}, {**FORBID, f"{PREFIX}schedule.overlap": "replace"}])
+@pytest.mark.parametrize(
+    "labels", [{f"{PREFIX}interruptible": "true"}, {**FORBID, f"{PREFIX}schedule.overlap": "replace"}]
+)
 def test_replaced_run_is_named_in_a_warning(tmp_path, labels):
     async def scenario(home):
         first = await start_job(home, labels)

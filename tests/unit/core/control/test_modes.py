@@ -223,6 +223,9 @@ def test_an_update_runs_a_job_again(cluster: ModelCluster) -> None:
     complete(cluster, sid, 1)
     cluster.update(sid, spec(job(2, 2), "tool:2"))
     cluster.settle()
+    assert [task.iteration for task in cluster.running(sid)] == [0], "the earlier run is left to finish"
+    complete(cluster, sid, 1)
+    cluster.settle()
     running = cluster.running(sid)
     assert [(t.slot, t.iteration) for t in running] == [(0, 1), (1, 1)]
     assert not [t for t in cluster.tasks(sid, live=False) if t.iteration == 0 and not t.status.state.terminal]

@@ -11,7 +11,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 
 Json = dict[str, Any]
 ACTIONS = {"started": "start", "stopped": "stop", "restarted": "restart"}
-FORCED_STATES = ("stopped", "restarted")
 _TARGET = "/swarm-agent/services/control"
 _COMMON = ("name", "owner", "state", "force", "wait_timeout", "show_values", *_client.ARGUMENTS)
 
@@ -75,8 +74,8 @@ def _refuse_others(module: Any, allowed: tuple[str, ...]) -> None:
 
 def _apply(module: Any, requests: list[Json], *, waits: bool) -> tuple[Json, list[Json]]:
     """Return the result, and the progress of the services that were awaited."""
-    if module.params["force"] and module.params["state"] not in FORCED_STATES:
-        raise Invalid("force", "needs state: stopped or restarted")
+    if module.params["force"] and all(request["Action"] == "start" for request in requests):
+        raise Invalid("force", "has no effect on a start, which interrupts nothing")
     client = _client.Client.of(module)
     _client.require_manager(client)
     effects: dict[str, str] = {}

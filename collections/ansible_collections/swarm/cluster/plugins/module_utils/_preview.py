@@ -145,7 +145,9 @@ class PreviewClient(Client):
         if not key or (method == "POST" and key != "create" and part not in ("update", "versions")):
             return super().change(method, path, query, body, headers)
         if method == "DELETE":
-            return self._remove_stack(path, unquote(key)) if kind == "stack" else self._remove(kind, key)
+            if kind == "stack":
+                return self._remove_stack(path, unquote(key), query)
+            return self._remove(kind, key, query)
         row = None if key == "create" else self._find(kind, key)
         if kind == "service":
             return self._write_service(row, query or {}, body, headers)
@@ -187,14 +189,14 @@ class PreviewClient(Client):
         super().remove(path, module)
         self._put(kind, name, None)
 
-    def _remove(self, kind: str, key: str) -> None:
+    def _remove(self, kind: str, key: str, query: Json | None) -> None:
         row = self._find(kind, key)
         name = _get_spec(row)["Name"]
         if users := sorted(self._list_users(kind, row, self._list("service"))):
             raise ApiError(f"{kind} {name} is in use by service {', '.join(users)}", 400)
         try:
             if not is_new(row):
-                super().change("DELETE", f"/{kind}s/{key}")
+                super().change("DELETE", f"/{kind}s/{key}", query)
         except ApiError as error:
             if "in use by" not in str(error) or not any(
                 self._list_users(kind, row, super().get("/services"))
@@ -290,8 +292,8 @@ class PreviewClient(Client):
 
     # -- stacks
 
-    def _remove_stack(self, path: str, name: str) -> Any:
-        answer = super().change("DELETE", path)
+    def _remove_stack(self, path: str, name: str, query: Json | None) -> Any:
+        answer = super().change("DELETE", path, query)
         for kind in ("service", "secret", "config", "network"):
             for row in self._list(kind, {"filters": {"label": {f"{_NAMESPACE}={name}": True}}}):
                 self._put(kind, _get_spec(row)["Name"], None)

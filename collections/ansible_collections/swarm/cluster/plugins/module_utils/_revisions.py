@@ -11,8 +11,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 Json = dict[str, Any]
 
 
-def roll_back(client: Client, service: Json, number: int | None) -> tuple[Json, list[str]]:
-    """Return to a revision, or else to the previous spec. Return the module's result, and warnings."""
+def roll_back(client: Client, service: Json, number: int | None, force: Json) -> tuple[Json, list[str]]:
+    """Return to a revision, or else to the previous spec. Return the module's result, and warnings.
+
+    ``force``: the query that lets it interrupt a migration or an upgrade of data, if any.
+    """
     revisions = client.get(f"/swarm-agent/services/{service['ID']}/revisions")
     current = next(one for one in revisions if one["Current"])
     target = _choose_previous(service, revisions) if number is None else _choose(revisions, number)
@@ -20,10 +23,10 @@ def roll_back(client: Client, service: Json, number: int | None) -> tuple[Json, 
         return {"changed": False, "changes": [], "service": service}, []
     answer = None
     if number is None:
-        query = {"version": service["Version"]["Index"], "rollback": "previous"}
+        query = {"version": service["Version"]["Index"], "rollback": "previous", **force}
         answer = client.change("POST", f"/services/{service['ID']}/update", query, service["Spec"])
     elif not client.check_mode:
-        client.call("POST", f"/swarm-agent/services/{service['ID']}/rollback", {"to": number})
+        client.call("POST", f"/swarm-agent/services/{service['ID']}/rollback", {"to": number, **force})
     before, after = ({"revision": one["Number"], "image": one["Image"]} for one in (current, target))
     result = {"changed": True, "changes": ["Rollback"], "diff": {"before": before, "after": after}}
     return {**result, "service": service}, (answer or {}).get("Warnings") or []

@@ -78,8 +78,6 @@ class ServiceModule:
 
     def apply(self) -> Json:
         _service.check_name(self.name)
-        if self.params["force"]:
-            raise Invalid("force", "needs state: stopped or restarted; to replace tasks, set force_update")
         if self.params["resolve_image"] not in ("always", "changed", "never"):
             raise Invalid("resolve_image", "must be always, changed or never")
         if self.params["exclusive"] and self.params["state"] == "present":
@@ -128,7 +126,9 @@ class ServiceModule:
             return result
         result["diff"] = {"before": {"service": self.name}, "after": {}}
         try:
-            self.client.change("DELETE", "/services/" + service["ID"])
+            self.client.change(
+                "DELETE", "/services/" + service["ID"], _succession.build_force_query(self.params)
+            )
         except ApiError as error:
             if error.status != 404:
                 raise
@@ -161,7 +161,8 @@ class ServiceModule:
         service = self.find()
         if service is None:
             raise Invalid("name", f"there is no service {self.name} to roll back")
-        result, warnings = _revisions.roll_back(self.client, service, self.params["revision"])
+        force = _succession.build_force_query(self.params)
+        result, warnings = _revisions.roll_back(self.client, service, self.params["revision"], force)
         for warning in warnings:
             self.module.warn(warning)
         return self.settle(service["ID"], result, None)
@@ -276,6 +277,7 @@ class ServiceModule:
 
     def send_update(self, service: Json, spec: Json, more: Json | None = None) -> None:
         query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec", **(more or {})}
+        query |= _succession.build_force_query(self.params)
         self.send("/services/{}/update".format(service["ID"]), query, spec)
 
     def retry(self, service_id: str, progress: Json) -> bool:
@@ -284,10 +286,13 @@ class ServiceModule:
         undone = progress.get("Undone")
         # A deployer's progress lacks the restores of volumes that it may not see, so the leader decides.
         may_repeat = undone or (progress["Job"] and not progress["Job"]["Scheduled"])
-        if not (has_failed or progress["Stopped"] or may_repeat or _failed_jobs.is_unfinished(progress)):
+        force = _succession.build_force_query(self.params)  # an earlier change may be waiting
+        if not (
+            has_failed or progress["Stopped"] or may_repeat or force or _failed_jobs.is_unfinished(progress)
+        ):
             return False
         path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
-        is_retried = bool(self.client.call("POST", path, query)["Recovered"])
+        is_retried = bool(self.client.call("POST", path, query | force)["Recovered"])
         if undone and not is_retried:
             raise Invalid("name", f"{undone[0]}: set force_update to repeat it")
         if is_retried and not undone and progress["Job"] and progress["State"] == "converged":

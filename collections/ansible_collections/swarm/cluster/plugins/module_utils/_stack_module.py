@@ -36,7 +36,6 @@ _STATES_OF = {
     "services": tuple(_controls.ACTIONS),
     "scale": ("present", "started"),
     "only": ("present",),
-    "force": _controls.FORCED_STATES,
     "remove_volumes": ("absent",),
 }
 
@@ -120,7 +119,8 @@ class StackModule:
 
     def rolled_back(self) -> Json:
         body = {"To": self.params["deployment"], "DryRun": self.module.check_mode}
-        return self.report(self.client.call("POST", self.path + "/rollback", body=body))
+        query = _succession.build_force_query(self.params)
+        return self.report(self.client.call("POST", self.path + "/rollback", query, body))
 
     def remove_with_volumes(self) -> Json:
         def send(method: str, target: str, body: Json | None = None) -> Any:
@@ -150,7 +150,7 @@ class StackModule:
         )
         ids = {one["ID"] for one in self.list_live()} if timeout > 0 else ()
         try:
-            answer = self.client.change("DELETE", self.path)
+            answer = self.client.change("DELETE", self.path, _succession.build_force_query(self.params))
         except ApiError as error:
             if error.status != 404:
                 raise

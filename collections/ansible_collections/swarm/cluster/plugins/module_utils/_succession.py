@@ -19,7 +19,12 @@ def fetch_plan(client: Client, request: Json) -> Json:
 def build_query(params: Json, *more: str) -> Json:
     """Return the query with which a request removes services. Only an entry of the lists has ``replace``."""
     ids = [*params.get("replace", ()), *more]
-    return {"replace": ",".join(ids)} if ids else {}
+    return build_force_query(params) | ({"replace": ",".join(ids)} if ids else {})
+
+
+def build_force_query(params: Json) -> Json:
+    """Return the query with which a request may interrupt a migration or an upgrade of data."""
+    return {"force": "1"} if params.get("force") else {}
 
 
 def describe_conflicts(conflicts: Iterable[Json]) -> Iterator[tuple[str, str]]:

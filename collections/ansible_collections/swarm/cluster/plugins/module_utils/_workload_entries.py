@@ -54,7 +54,6 @@ _FIXED: dict[str, Json] = {
         "resume": None,
         "will_resume": False,
         "revision": None,
-        "force": False,
     },
     "stack": {
         "detach": True,
@@ -65,7 +64,6 @@ _FIXED: dict[str, Json] = {
         "deployment": None,
         "services": [],
         "scale": None,
-        "force": False,
         "remove_volumes": False,
         "absent_retries": 0,
         "absent_retries_interval": 0,

@@ -35,8 +35,8 @@ options:
     required: true
   force:
     description:
-      - Stop and replace an active run of a scheduled job. Otherwise the task fails, unless C(swarm-agent.schedule.overlap) is C(replace).
-      - The active run of a job without a schedule is replaced with a warning, unless it has outlasted the wait of an earlier task.
+      - Stop and replace an active run. Otherwise, the new run of a job without a schedule waits for the running tasks.
+      - For a scheduled job with an active run, the task then fails, unless C(swarm-agent.schedule.overlap) is C(replace).
     type: bool
     default: false
     version_added: 0.8.0

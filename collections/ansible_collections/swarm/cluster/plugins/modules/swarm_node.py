@@ -62,6 +62,7 @@ options:
   force:
     description:
       - Remove the node even if it is not down.
+      - With O(state=present), let a drain or a change of labels interrupt a running migration or upgrade of data.
     type: bool
     default: false
   wait:
@@ -182,7 +183,8 @@ class NodeModule:
             "node": dict(node, Spec=after),
         }
         if changed:
-            self.client.change("POST", "/nodes/%s/update" % node["ID"], {"version": node["Version"]["Index"]}, after)
+            query = {"version": node["Version"]["Index"], **({"force": "1"} if self.params["force"] else {})}
+            self.client.change("POST", "/nodes/%s/update" % node["ID"], query, after)
         if self.params["wait"] and not self.module.check_mode:
             result["node"], awaited = self.settle(node["ID"], changed, result)
             if awaited:

@@ -57,8 +57,8 @@ options:
     version_added: 0.9.0
   force:
     description:
-      - Has no effect from version 0.13.0, in which O(state=stopped) and O(state=restarted) keep anonymous volumes.
-      - To replace the tasks with O(state=present), use O(force_update).
+      - Let the change interrupt a running migration or upgrade of data. Otherwise the change waits for that, or fails.
+      - To replace the tasks although nothing has changed, use O(force_update).
     type: bool
     default: false
     version_added: 0.10.0

@@ -70,7 +70,7 @@ options:
     version_added: 0.10.0
   force:
     description:
-      - Has no effect from version 0.13.0, in which O(state=stopped) and O(state=restarted) keep anonymous volumes.
+      - Let the change interrupt a running migration or upgrade of data. Otherwise the change waits for that, or fails.
     type: bool
     default: false
     version_added: 0.10.0

@@ -1,0 +1,120 @@
+"""Decides which tasks do work that must not stop halfway. Pure.
+
+The controllers leave such a task to finish, and ``core.api.leader.interruptions`` refuses the commands that
+cannot wait. For a task that has started, the first rule decides:
+
+1. Its node is lost, a client has forced a change since it was created, or its service has the label
+   ``interruptible=true``: it is not protected.
+2. Its service runs once: it is protected until it ends or reaches the job's time limit. A job with a cron
+   schedule needs ``interruptible=false`` for that, and a one-off command must have no terminal.
+3. Its node reports that its init container runs: it is protected until that has exited.
+4. A ``TaskHold`` knows of other work, such as an upgrade of data.
+
+Protection never delays the reaction to a failure, such as a lost node, a failed check or a time limit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
+from swarm_agent.core.control.names import named_service
+from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator.abandonment import has_started
+from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.control.transaction import Key, Transaction
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.stored.records import Service, Task
+from swarm_agent.core.store import View
+from swarm_agent.core.store.dependency_index import NEEDS
+
+POLL = defaults.SECOND
+
+
+def find_work(
+    view: View, holds: Sequence[TaskHold], service: Service, task: Task, now: int
+) -> ProtectedWork | None:
+    """Return the work that stopping this task would interrupt."""
+    chosen = options(service.spec.labels)
+    if not has_started(task) or chosen.interruptible or task.created_at <= service.interrupted_at:
+        return None
+    if lost_node(view.nodes.get(task.node_id)) or not is_enabled(view):
+        return None
+    if _runs_once(view, service):
+        is_overdue = 0 < chosen.job_timeout <= now - task.created_at
+        return None if is_overdue else ProtectedWork(task, "has not completed")
+    if task.status.cause == Cause.INIT_CONTAINER:
+        return ProtectedWork(task, "is running its init container")
+    return next(filter(None, (hold.find_work(view, service, task, now) for hold in holds)), None)
+
+
+def list_work(view: View, holds: Sequence[TaskHold], service: Service, now: int) -> Iterator[ProtectedWork]:
+    tasks = view.tasks.by("service", service.id)
+    return filter(None, (find_work(view, holds, service, task, now) for task in tasks))
+
+
+def list_dependent_work(
+    view: View, holds: Sequence[TaskHold], service: Service, now: int
+) -> Iterator[ProtectedWork]:
+    """Yield the work of the services in the same stack, or in none, that declare a dependency on this one."""
+    stack = service.spec.labels.get(STACK_LABEL)
+    for other in view.services.by("awaits", NEEDS + (service.spec.name or "").lower()):
+        needed = (named_service(view, other, one.service) for one in options(other.spec.labels).depends_on)
+        if other.spec.labels.get(STACK_LABEL) == stack and any(
+            one and one.id == service.id for one in needed
+        ):
+            yield from (work for work in list_work(view, holds, other, now) if not work.is_presumed)
+
+
+def must_wait(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
+    """Return whether a task has to be left to finish. ``key`` is then reconciled again shortly."""
+    work = find_work(tx.view, tx.extensions.task_holds, service, task, tx.now)
+    if work is None or work.is_presumed:
+        return False
+    tx.wake_by(key, tx.now + POLL)
+    return True
+
+
+def is_needed(tx: Transaction, service: Service, key: Key, before: int = 0) -> bool:
+    """Return whether protected work depends on a service. ``key`` is then reconciled again shortly.
+
+    ``before``: count only the tasks that were created before this time.
+    """
+    found = list_dependent_work(tx.view, tx.extensions.task_holds, service, tx.now)
+    if not any(not before or work.task.created_at < before for work in found):
+        return False
+    tx.wake_by(key, tx.now + POLL)
+    return True
+
+
+def must_stay(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
+    """Return whether a task may not leave its node yet, because it does protected work or serves some."""
+    return must_wait(tx, service, task, key) or (task.ready and is_needed(tx, service, key))
+
+
+def has_earlier_run(view: View, service: Service) -> bool:
+    """Return whether a job's new run waits for a task of an earlier one that is left to finish."""
+    if service.job is None:
+        return False
+    tasks = view.tasks.by("service", service.id)
+    return any(task.iteration != service.job.iteration and has_started(task) for task in tasks)
+
+
+def is_enabled(view: View) -> bool:
+    """Return whether work is protected. Below the current level, nobody could force a change."""
+    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
+
+
+def _runs_once(view: View, service: Service) -> bool:
+    chosen, template = options(service.spec.labels), service.spec.task_template
+    if service.one_off is not None:
+        return not defaults.container(template).tty
+    if chosen.interruptible is False:
+        return service.job is not None or defaults.restart(template).condition != "any"
+    if chosen.schedule is not None:
+        return chosen.schedule.manual and chosen.schedule.overlap == "forbid"
+    return service.job is not None or dependencies.is_awaited(view, service)

@@ -86,6 +86,13 @@ def check_finished(lab):
     assert not any(task.get("NodeID") for task in lab.get(NEW, "/tasks") if task["ServiceID"] in jobs)
 
 
+def check_encrypted(lab):
+    """Under load, only WireGuard's packets pass between the hosts, and none of VXLAN."""
+    capture = "timeout 60 tcpdump -qtnni eth0 -c 200 udp dst port 4789 or udp dst port 7947 2>/dev/null"
+    ports = lab.ssh(f"{capture} | grep -oE '[0-9]+: UDP'").splitlines()
+    assert ports == ["7947: UDP"] * 200
+
+
 def read_events(lab, since):
     events = [json.loads(line) for text in lab.on_all("cat events") for line in text.splitlines()]
     return [event for event in events if event["timeNano"] / 1e9 > since]
@@ -130,6 +137,7 @@ def move_under_load(lab):
         assert lab.list_containers() == containers
         assert [event for event in read_events(lab, 0) if event["Action"] == "pull"] == []
         check_finished(lab)
+        check_encrypted(lab)
     print(f"{len(site + echo)} requests to groups that overlap")
     assert [(time.ctime(at), body) for at, body in site + echo if body.startswith("failed")] == []
     assert max(overheads) <= MARGIN_S

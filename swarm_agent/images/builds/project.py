@@ -117,6 +117,7 @@ class ProjectBuilder:
         self._builder = ImageBuilder(engine, variables, output)
         self._built: dict[str, _Built] = {}  # by options and platform
         self._tags: list[str] = []
+        self._secret_files: set[str] = set()
         self._reader = InputReader(engine, variables)
         self._inputs: dict[tuple[str, ...], str] = {}  # by the tags of an image's platforms
 
@@ -132,6 +133,7 @@ class ProjectBuilder:
 
         ``list_named`` replaces the store's method, which is the first request after the builds.
         """
+        self._secret_files = {path for build in project["Builds"] for path in build.get("SecretFiles", ())}
         try:
             images = {
                 build["Service"]: (build["Image"], [self._build(build, each) for each in build["Platforms"]])
@@ -172,7 +174,7 @@ class ProjectBuilder:
             self._progress.note(f"building {service} for {platform}")
             tag = f"{repository}:build-{secrets.token_hex(8)}"
             lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
-            with stage_contexts(build["Options"], self._own, report) as options:
+            with stage_contexts(build["Options"], self._own, report, self._secret_files) as options:
                 sources = self._reader.read_sources(options, platform)
                 self._builder.build(service, options, platform, (tag, lasting))
             self._tags.append(tag)
@@ -225,7 +227,7 @@ class ProjectBuilder:
         return self._inputs[key]
 
     def _read_again(self, options: Json, platform: str) -> BuildSources | None:
-        with stage_contexts(options, self._own, lambda _names: None) as staged:
+        with stage_contexts(options, self._own, lambda _names: None, self._secret_files) as staged:
             return self._reader.read_sources(staged, platform)
 
     def _upload(self, images: Mapping[str, tuple[str, list[_Built]]], *, dry_run: bool) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Keeps the files that give access to a swarm, and files of variables, out of a build.
+"""Keeps the files that give access to a swarm, and files of secrets and variables, out of a build.
 
 Only BuildKit takes exclusions from outside a context, and the user's ``.dockerignore`` is not ours to change.
 A context with such files is therefore built from a temporary copy without them. Any other is built in place.
@@ -11,24 +11,29 @@ import os
 import shutil
 import stat
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.images.builds.context import list_context
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.own_files import OwnFiles
-from swarm_agent.images.builds.variable_files import ContextUse, has_variables, select_omitted
+from swarm_agent.images.builds.private_files import ContextUse, has_variables, locate_files, select_omitted
 
 
 @contextlib.contextmanager
-def stage_contexts(options: Json, own: OwnFiles, report: Callable[[str], None]) -> Iterator[Json]:
-    """Yield the options for the build, and report each omitted path. Raises ImageError."""
+def stage_contexts(
+    options: Json, own: OwnFiles, report: Callable[[str], None], secrets: Collection[str] = ()
+) -> Iterator[Json]:
+    """Yield the options for the build, and report each omitted path. Raises ImageError.
+
+    ``secrets``: the paths of the project's secrets.
+    """
     with tempfile.TemporaryDirectory(
         prefix="swarm-build-", dir=_choose_scratch(options["Context"])
     ) as scratch:
         try:
-            yield _stage_options(options, Path(scratch), own, report)
+            yield _stage_options(options, Path(scratch), own, report, secrets)
         finally:
             # Otherwise the removal would change the mode of files, which are links to the user's.
             for folder, _, _ in os.walk(scratch):
@@ -58,17 +63,20 @@ def _choose_scratch(context: str) -> str | None:
     return None
 
 
-def _stage_options(options: Json, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Json:
+def _stage_options(
+    options: Json, scratch: Path, own: OwnFiles, report: Callable[[str], None], secrets: Collection[str]
+) -> Json:
     staged, context = dict(options), Path(options["Context"])
     file = _find_dockerfile(options)
     text = _read_dockerfile(options, file)
     try:
-        if copy := _stage(ContextUse(context, file, text), scratch / "main", own, report):
+        if copy := _stage(ContextUse(context, file, text), scratch / "main", own, report, secrets):
             staged["Context"] = str(copy)
             if file and file.exists():
                 staged["Dockerfile"] = str(_copy_dockerfile(context, copy, file))
         for number, (name, source) in enumerate((options.get("AdditionalContexts") or {}).items()):
-            if copy := _stage(ContextUse(Path(source), None, text, name), scratch / str(number), own, report):
+            use = ContextUse(Path(source), None, text, name)
+            if copy := _stage(use, scratch / str(number), own, report, secrets):
                 staged["AdditionalContexts"] = {**staged["AdditionalContexts"], name: str(copy)}
     except OSError as err:
         raise ImageError(f"cannot prepare the build of {context}: {err}") from err
@@ -87,15 +95,22 @@ def _copy_dockerfile(context: Path, copy: Path, file: Path) -> Path:
     return copy / file.relative_to(context)
 
 
-def _stage(use: ContextUse, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Path | None:
+def _stage(
+    use: ContextUse, scratch: Path, own: OwnFiles, report: Callable[[str], None], secrets: Collection[str]
+) -> Path | None:
     """Return the copy, or None if the context needs none or is not a local directory."""
     context = use.context
     if not context.is_dir():
         return None
     kept, omitted = _classify_entries(context, use.dockerfile, own)
-    variables = [name for name, mode in kept.items() if stat.S_ISREG(mode) and has_variables(context, name)]
-    for name in select_omitted(use, variables) if variables else ():
-        omitted[name] = "variables"
+    declared = locate_files(context, secrets)
+    private = [
+        name
+        for name, mode in kept.items()
+        if stat.S_ISREG(mode) and (name in declared or has_variables(context, name))
+    ]
+    for name in select_omitted(use, private) if private else ():
+        omitted[name] = "secret" if name in declared else "variables"
         del kept[name]
     if not omitted:
         return None

@@ -55,12 +55,16 @@ class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", o
 
 
 class ServiceBuild(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """``image``: the name in the service's spec, to which the client adds the digest."""
+    """``image``: the name in the service's spec, to which the client adds the digest.
+
+    ``secret_files``: the paths of all secrets of the project, which the client keeps out of the context.
+    """
 
     service: str
     image: str
     platforms: tuple[str, ...]
     options: BuildOptions
+    secret_files: tuple[str, ...] = ()
 
 
 def read_builds(services: Mapping[str, ComposeFields], names: StackNames) -> dict[str, ServiceBuild]:
@@ -146,11 +150,13 @@ def _read_build(key: str, service: ComposeFields, names: StackNames) -> ServiceB
         return ServiceBuild(
             service=names.scoped(key), image=image, platforms=(), options=BuildOptions(context="")
         )
+    files = (one.fields.text("file") for one in names.declared["secrets"].values())
     build = ServiceBuild(
         service=names.scoped(key),
         image=image,
         platforms=_check_platforms(given, "platforms", given.texts("platforms") or ()),
         options=_read_options(given, names),
+        secret_files=tuple(filter(None, files)),
     )
     given.finish()
     return build

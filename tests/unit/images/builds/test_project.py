@@ -375,3 +375,13 @@ def test_engine_of_the_swarm_is_not_asked_if_another_responds(monkeypatch):
     engine, remark = choose_engine(None, {"DOCKER_HOST": "ssh://manager"}, uses_swarm=True)
     assert (asked, remark) == ([engine.environment], "")
     assert engine.environment == {"DOCKER_CONTEXT": "default"}
+
+
+def test_builds_secret_is_not_copied_from_its_context(user, tmp_path):
+    (tmp_path / "app").mkdir()
+    (tmp_path / "app/key.txt").write_text("hush")
+    build = f"{{context: {tmp_path}/app, dockerfile_inline: COPY . ., secrets: [key]}}"
+    with pytest.raises(ImageError, match=r"!key\.txt"):
+        user.deploy(
+            f"services: {{web: {{build: {build}}}}}\nsecrets: {{key: {{file: {tmp_path}/app/key.txt}}}}"
+        )

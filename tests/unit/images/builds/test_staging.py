@@ -120,16 +120,17 @@ def test_digest_covers_the_end_of_a_large_file(tmp_path):
     assert len(digests) == 2
 
 
-def stage_variables(folder, instructions, name=".env", ignored="", content="KEY=hush"):
+def stage_variables(folder, instructions, name=".env", ignored="", content="KEY=hush", *, is_secret=False):
     """Return what the build does with a file of variables."""
     files = {"Dockerfile": f"FROM scratch\n{instructions}\n", ".dockerignore": ignored, name: content}
     own, notes = write(folder, {path: text.encode() for path, text in files.items()}), []
+    secrets, kind = ([str(folder / name)], "secret") if is_secret else ([], "variables")
     try:
-        with stage_contexts({"Context": str(folder)}, own, notes.append) as staged:
+        with stage_contexts({"Context": str(folder)}, own, notes.append, secrets) as staged:
             is_sent = name in list_context(Path(staged["Context"]), None)
     except ImageError as err:
         return "refused" if f"!{name}" in str(err) and "hush" not in str(err) else err
-    return "sent" if is_sent else "omitted" if notes == [f"{folder / name} (variables)"] else "ignored"
+    return "sent" if is_sent else "omitted" if notes == [f"{folder / name} ({kind})"] else "ignored"
 
 
 @pytest.mark.parametrize(
@@ -191,3 +192,18 @@ def test_additional_context_is_checked_too(tmp_path):
     options["DockerfileInline"] = "COPY --from=lib . ."
     with pytest.raises(ImageError, match="lib"), stage_contexts(options, own, pytest.fail):
         pass
+
+
+@pytest.mark.parametrize(
+    ("instructions", "ignored", "result"),
+    [
+        ("COPY . .", "", "refused"),
+        ("COPY keys keys", "*\n!keys", "refused"),
+        ("COPY . .", "keys", "ignored"),
+        ("COPY . .", "!keys/db.txt", "sent"),
+        ("COPY keys/db.txt .", "", "sent"),
+        ("COPY src .", "", "omitted"),
+    ],
+)
+def test_secret_reaches_only_a_build_that_names_it(tmp_path, instructions, ignored, result):
+    assert stage_variables(tmp_path, instructions, "keys/db.txt", ignored, "hush", is_secret=True) == result

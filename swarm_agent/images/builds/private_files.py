@@ -1,4 +1,4 @@
-"""Decides whether a build gets a file of variables, such as ``.env``, which often holds secrets.
+"""Decides whether a build gets the file of a secret, or a file of variables such as ``.env``.
 
 1. The build gets it if the Dockerfile names it, or an exception such as ``!.env`` in ``.dockerignore``.
 2. The build is refused if the Dockerfile may copy it with other files, as ``COPY . .`` does.
@@ -9,8 +9,10 @@
 from __future__ import annotations
 
 import fnmatch
+import os
 import posixpath
 import re
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -51,8 +53,13 @@ def has_variables(context: Path, name: str) -> bool:
         return True
 
 
+def locate_files(context: Path, paths: Iterable[str]) -> set[str]:
+    """Return the names that the files have in the context, after following links."""
+    return {os.path.relpath(Path(path).resolve(), context.resolve()) for path in paths}
+
+
 def select_omitted(use: ContextUse, names: list[str]) -> list[str]:
-    """Return those of the files of variables that the build does not get. Raises ImageError and OSError."""
+    """Return those of the private files that the build does not get. Raises ImageError and OSError."""
     ignore_file = find_ignore_file(use.context, use.dockerfile)
     sources = [posixpath.normpath(f"/{one}").lstrip("/") for one in list_sources(use.text, use.name)]
     omitted: list[str] = []
@@ -61,7 +68,7 @@ def select_omitted(use: ContextUse, names: list[str]) -> list[str]:
         pattern = find_last_pattern(ignore_file, name)
         if pattern and not pattern.startswith("!"):  # the classic builder reads only the context's own rules
             omitted.append(name)
-        elif name not in sources and ".env" not in posixpath.basename(pattern):
+        elif name not in sources and not _is_named(name, pattern):
             (refused if any(_may_cover(source, name) for source in sources) else omitted).append(name)
     if refused:
         raise ImageError(
@@ -70,6 +77,12 @@ def select_omitted(use: ContextUse, names: list[str]) -> list[str]:
             f"out, and `!{refused[0]}` declares that the build needs it"
         )
     return omitted
+
+
+def _is_named(name: str, exception: str) -> bool:
+    """Return whether an exception that matches the file was written for it, and not for its folder."""
+    base = posixpath.basename(exception.removeprefix("!"))
+    return ".env" in base or base == posixpath.basename(name)
 
 
 def _may_cover(source: str, name: str) -> bool:

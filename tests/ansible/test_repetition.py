@@ -132,7 +132,6 @@ def test_keys_go_to_the_routes_of_the_leader():
         "/networks/create",
         "/networks/{id}",
         "/swarm-agent/identities/{id}/certificates",
-        "/swarm-agent/services/control/progress",  # it only reads
     }
     for route in (one for one in ROUTES if one.method not in ("GET", "HEAD")):
         is_at_leader = route.where in (Where.LEADER, Where.DRY_RUN) or route.path in passed_on

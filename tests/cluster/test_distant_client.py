@@ -20,7 +20,6 @@ from urllib.parse import urlsplit
 import pytest
 
 from swarm_agent.cli import client
-from swarm_agent.cli.client import OUTCOME_UNKNOWN
 from swarm_agent.core.api.router import Api
 from swarm_agent.core.manager.log_reading import LogLine
 from tests.lib.loopback_sshd import HOST, SSHD, LoopbackSshd, SshLaptop, write_script
@@ -46,6 +45,7 @@ class Manager:
 
     def __init__(self):
         self.requests, self.lines, self.held = [], [], None
+        self.lost = None  # the next request that contains this is applied, but gets no response
 
     def log(self, text):
         stamp = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}000Z".encode()
@@ -74,7 +74,11 @@ def manager(tmp_path, monkeypatch):
         manager.requests.append(f"{request.method} {request.target}")
         if manager.held and manager.held in request.target:
             await asyncio.Event().wait()
-        return await handle(api, request)
+        response = await handle(api, request)
+        if manager.lost and manager.lost in request.target:
+            manager.lost = None
+            await asyncio.Event().wait()
+        return response
 
     async def serve(home):
         with_nodes(home)
@@ -379,13 +383,15 @@ def test_sixth_quick_command_waits_for_the_firewall(laptop):
     assert ("ufw limit ssh" in errors, "key" in errors) == (True, False)
 
 
-def test_write_with_an_unknown_outcome_is_not_repeated(laptop, manager):
-    manager.held = "/deploy"
-    process = laptop.start("stack", "deploy", "--resolve-image=never", "shop")
-    wait_until(lambda: manager.count("/deploy"))
+def test_write_whose_response_is_lost_is_applied_once(laptop, manager):
+    manager.lost = "/deploy"
+    process = laptop.start("stack", "deploy", "--resolve-image=never", "--detach", "shop")
+    wait_until(lambda: manager.lost is None)
     laptop.link.cut()
-    errors = process.communicate(timeout=60)[1]
-    assert (process.returncode, OUTCOME_UNKNOWN in errors, manager.count("/deploy")) == (4, True, 1)
+    output, errors = process.communicate(timeout=60)
+    history = manager.home.backend.store.stacks.get("shop").deployments
+    assert (process.returncode, manager.count("/deploy"), len(history)) == (0, 2, 1), errors
+    assert "service shop_app created" in output
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])

@@ -14,7 +14,8 @@ import msgspec
 
 from swarm_agent import __version__
 from swarm_agent.core.api.backend import Reader, get_unscoped
-from swarm_agent.core.api.routing import ApiRoute, RouteTable, SchemaName
+from swarm_agent.core.api.routing import ApiRoute, RouteTable, SchemaName, Where
+from swarm_agent.core.api.write_keys import KEY_HEADER
 from swarm_agent.core.http.server import Request, Response, json_response
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.system.deferred import resolve_name
@@ -101,4 +102,6 @@ def _parameters(call: ApiRoute) -> list[Json]:
         for name in re.findall(r"{(\w+)}", call.path)
     ]
     query = [{"name": name, "in": "query", "schema": text} for name in call.query]
-    return [*inside, *query, *({"name": name, "in": "header", "schema": text} for name in call.headers)]
+    is_write = call.where is Where.LEADER and call.method != "GET"
+    headers = (*call.headers, KEY_HEADER) if is_write else call.headers
+    return [*inside, *query, *({"name": name, "in": "header", "schema": text} for name in headers)]

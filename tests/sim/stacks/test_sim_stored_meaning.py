@@ -101,3 +101,17 @@ def test_job_that_a_rollback_left_failed_runs_again_after_another_deployment(pro
     project.succeed(f"{DEPLOY} --only web")
     apply()
     assert project.list_states()["migrate"] == "completed 1/1"
+
+
+def test_migration_that_an_update_by_hand_makes_a_server_is_no_longer_awaited(project):
+    offer_migration(project, runs_s=1)
+    project.write({"web": AWAITING, "migrate": MIGRATION})
+    project.succeed(f"{DEPLOY} --only migrate")
+    found = project.call("GET", "/services/shop_migrate")
+    found["Spec"]["TaskTemplate"] |= {
+        "ContainerSpec": {"Image": "web:1"},
+        "RestartPolicy": {"Condition": "any"},
+    }
+    project.call("POST", f"/services/shop_migrate/update?version={found['Version']['Index']}", found["Spec"])
+    project.sleep(15)
+    project.succeed("restart --timeout 60 shop_migrate")

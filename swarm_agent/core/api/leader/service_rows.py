@@ -133,6 +133,8 @@ def updated(
         update_status=now.update_status if goes_on and going(now) else None,
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
+        # Another restart policy can make it a server. A deployment sets this again from its files.
+        awaited=now.awaited and defaults.restart(template) == defaults.restart(now.spec.task_template),
     )
     changed = private_ports.remember_addresses(now, changed)
     changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
@@ -262,7 +264,9 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             "service needs ingress network, but no ingress network is present: docker network create -d overlay --ingress ingress"
         )
     level = backend.store.feature_level
-    if not features.is_upgraded(level) and (label := find_new_label(spec.labels)):
+    has_new_limit = options(spec.labels).job_timeout and not defaults.is_job(spec)
+    label = f"{PREFIX}job.timeout on a service that is no job" if has_new_limit else ""
+    if not features.is_upgraded(level) and (label := label or find_new_label(spec.labels)):
         raise Unimplemented(
             f"the label {label} needs feature level {features.CURRENT}, and this swarm is at level {level}: "
             f"{features.ADVICE}"

@@ -131,8 +131,9 @@ def runs_once(view: View, service: Service) -> bool:
 
 
 def is_declared_once(spec: ServiceSpec) -> bool:
-    """Return whether the spec alone makes a service run once: it is a job without a schedule."""
-    return defaults.is_job(spec) and options(spec.labels).schedule is None
+    """Return whether the spec alone makes a service run once: a job without a schedule, or a time limit."""
+    wanted = options(spec.labels)
+    return wanted.schedule is None and (defaults.is_job(spec) or wanted.job_timeout > 0)
 
 
 def _has_run(task: Task) -> bool:

@@ -6,6 +6,7 @@
 3. Once it has stopped, it fails with that cause. Until then the run is active, so no other run overlaps it.
    A task whose program had exited with 0 before the stop signal is complete instead.
 4. A task that has timed out is not restarted, and a replicated job starts no further task in this run.
+5. A one-time service that is no job has no runs, so the time counts for each task from when it is due.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control.controller import Steps
-from swarm_agent.core.control.tasks import aim, live, observe, stopped
+from swarm_agent.core.control.tasks import aim, at_work, live, observe, stopped
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
@@ -44,7 +45,6 @@ def stop_overdue(tx: Transaction, service: Service) -> Steps:
     if tx.now < began + limit:
         tx.wake(key, began + limit)
         return
-    reason = Reason(code=REASON, nodes=0, text=f"the run exceeded its time limit of {duration_text(limit)}")
     for task in tx.view.tasks.by("service", service.id):
         if task.iteration != job.iteration or not live(task) or task.status.state == TaskState.COMPLETE:
             continue
@@ -52,8 +52,25 @@ def stop_overdue(tx: Transaction, service: Service) -> Steps:
         if first is not None and tx.now < (deadline := (first.created_at or tx.now) + limit):
             tx.wake(key, deadline)
             continue
-        fail_if_stopped(tx, aim(tx, replace(task, reasons=(reason,)), TaskState.SHUTDOWN))
+        _stop(tx, task, limit)
         yield None
+
+
+def stop_overdue_tasks(tx: Transaction, service: Service) -> Steps:
+    """Apply rule 5: stop the tasks that are past their deadline, and set a timer for the others."""
+    limit = options(service.spec.labels).job_timeout
+    for task in filter(at_work, list(tx.view.tasks.by("service", service.id)) if limit else ()):
+        deadline = max(task.created_at or tx.now, task.start_after) + limit
+        if tx.now < deadline:
+            tx.wake(Key(KeyKind.SERVICE, service.id), deadline)
+        else:
+            _stop(tx, task, limit)
+            yield None
+
+
+def _stop(tx: Transaction, task: Task, limit: int) -> None:
+    reason = Reason(code=REASON, nodes=0, text=f"the run exceeded its time limit of {duration_text(limit)}")
+    fail_if_stopped(tx, aim(tx, replace(task, reasons=(reason,)), TaskState.SHUTDOWN))
 
 
 def find_first_attempt(service: Service, slot: list[Task]) -> Task | None:

@@ -20,6 +20,7 @@ from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator import (
     dependencies,
     global_,
+    job_timeout,
     jobs,
     replicated,
     stopping,
@@ -310,6 +311,7 @@ def _reconcile_running(tx: Transaction, stored: Service) -> Steps:
     skipped = index.waiting.union(queued)  # waiting slots have no history to delete
     for slot_key in dict.fromkeys([*sorted(index.open.keys() - skipped), *updated]):
         reap_slot(tx, service, tx.at(service.id, slot_key))
+    yield from job_timeout.stop_overdue_tasks(tx, stored)
 
 
 def _repair_slots(tx: Transaction, service: Service, index: SlotIndex) -> StepsTo[list[int | str]]:
@@ -367,9 +369,9 @@ def reconcile_slot(tx: Transaction, service_id: str, slot_key: int | str) -> Non
         if any(live(t) and not is_current(tx, service, t) for t in tasks):
             # the update skipped it while its node took no new tasks
             tx.more(Key(KeyKind.SERVICE, service_id))
-        if options(service.spec.labels).job_timeout:
-            tx.more(Key(KeyKind.SERVICE, service_id))  # a new node's task needs its timer
         after = tx.at(service_id, slot_key)
+    if options(service.spec.labels).job_timeout and service.spec.mode.replicated_job is None:
+        tx.more(Key(KeyKind.SERVICE, service_id))  # a new task may need its own timer
     reap_slot(tx, service, after)
 
 

@@ -86,7 +86,7 @@ def _as_they_are(
 
 def taken(service: Service, tasks: list[Task]) -> bool:
     """Whether a slot counts as occupied: it has a live task, or its last one ended and the restart policy allows no further one."""
-    return any(live(t) for t in tasks) or given_up(service, tasks)
+    return any(live(t) or job_timeout.is_stopping(t) for t in tasks) or given_up(service, tasks)
 
 
 def given_up(service: Service, tasks: list[Task]) -> bool:

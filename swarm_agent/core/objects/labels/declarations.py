@@ -177,7 +177,7 @@ OPTIONS = {
     "schedule.overlap": ServiceLabel("schedule.overlap", one_of("forbid", "replace"), _FREE, _PUBLIC,
         "Skips a run, or refuses `swarmctl run`, while the previous one is active; or replaces that one."),
     "job.timeout": ServiceLabel("job_timeout", _DURATION_OR_0, _FREE, _PUBLIC,
-        "A run of a job that takes longer is [stopped, and fails](../services.md#limit-the-time-of-a-job)."),
+        "A job or one-time task that takes longer [is stopped](../services.md#limit-the-time-of-a-job)."),
     "drain": ServiceLabel("drain", _DURATION_OR_0, _FREE, _PUBLIC,
         "A task gets this long to finish TCP connections before its stop signal, if another can take over."),
     "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FREE, _PUBLIC,

@@ -172,8 +172,13 @@ def asked(spec: ServiceSpec) -> None:
     check_socket_label(spec.labels)
     if wants_discovery(spec.labels):
         socket_mounts.check_discovery(defaults.container(spec.task_template).mounts or ())
-    if wanted.job_timeout and not defaults.is_job(spec):
-        raise _at_odds("job.timeout", "only jobs can have a time limit (--mode replicated-job or global-job)")
+    is_restarted = not defaults.is_job(spec) and defaults.restart(spec.task_template).condition == "any"
+    if wanted.job_timeout and is_restarted:
+        raise _at_odds(
+            "job.timeout",
+            "only jobs can have a time limit (--mode replicated-job or global-job), and one-time tasks "
+            'with restart: "no" or on-failure',
+        )
     if wanted.schedule is not None:
         if not defaults.is_job(spec):
             raise _at_odds("schedule", "only jobs can have a schedule (--mode replicated-job or global-job)")

@@ -2,6 +2,7 @@
 
 As under Compose, a step has its service's image, variables, mounts and networks, but not its entrypoint, user
 or working directory. ``services.py`` reads a step with ``per_replica: true``, and warns of all that remain.
+The service's time limit applies to each step. The service keeps it only if it is a job, or is awaited.
 """
 
 from __future__ import annotations
@@ -19,12 +20,13 @@ from swarm_agent.stacks.compose.sources import Reading
 _STEP_FIELDS = ("command", "environment", "image", "privileged", "user", "working_dir")
 _INHERITED = ("configs", "depends_on", "env_file", "image", "network_mode", "platform", "secrets", "volumes")
 _MAX_NAME = 63
+_LIMIT, _STEP_LIMIT = f"{PREFIX}job.timeout", f"{PREFIX}pre-start.timeout"
 
 
 def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
     """Return the tree with the jobs ``SERVICE-pre-start``, ``SERVICE-pre-start-2`` and so on."""
-    if names.stack in reading.sources.policies:  # its quota or its list of images could refuse the jobs
-        return tree
+    is_restricted = names.stack in reading.sources.policies  # its quota or its images could refuse the jobs
+    awaited = _list_awaited(tree)
     services: dict[str, YamlNode] = {}
     for key, service in tree.get("services").mapping.items():
         steps = {
@@ -34,12 +36,42 @@ def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
         are_free = all(one not in names.services and len(names.scoped(one)) <= _MAX_NAME for one in steps)
         can_wait = f"{PREFIX}depends-on" not in service.get("deploy").get("labels").mapping
         is_possible = steps and are_free and can_wait and not _has_templated_mount(service, names)
-        if is_possible and all(map(_runs_once, steps.values())):
+        if is_possible and not is_restricted and all(map(_runs_once, steps.values())):
             _warn_of_anonymous_volumes(key, service, reading)
             services |= _split_service(key, service, steps, reading, names)
         else:
-            services[key] = service
+            services[key] = _limit_init_container(service)
+        if steps and key not in awaited:
+            services[key] = _drop_limit(services[key])
     return tree.put(("services",), tree.get("services")._replace(value=services)) if services else tree
+
+
+def _list_awaited(tree: YamlNode) -> set[str]:
+    return {
+        name
+        for service in tree.get("services").mapping.values()
+        for name, entry in service.get("depends_on").mapping.items()
+        if entry.get("condition").value == "service_completed_successfully"
+    }
+
+
+def _limit_init_container(service: YamlNode) -> YamlNode:
+    """Give the time limit to a step that runs before each task, unless it has its own."""
+    labels = service.get("deploy").get("labels").mapping
+    has_step = any(
+        one.get("per_replica").value in (True, "true") for one in service.get("pre_start").sequence
+    )
+    if not has_step or _LIMIT not in labels or _STEP_LIMIT in labels or labels[_LIMIT].value in (0, "0"):
+        return service
+    return service.put(("deploy", "labels", _STEP_LIMIT), labels[_LIMIT])
+
+
+def _drop_limit(service: YamlNode) -> YamlNode:
+    labels = service.get("deploy").get("labels")
+    if _LIMIT not in labels.mapping or str(service.get("deploy").get("mode").value).endswith("-job"):
+        return service
+    others = {name: node for name, node in labels.mapping.items() if name != _LIMIT}
+    return service.put(("deploy", "labels"), labels._replace(value=others))
 
 
 def _has_templated_mount(service: YamlNode, names: StackNames) -> bool:
@@ -87,4 +119,6 @@ def _build_job(service: YamlNode, step: YamlNode) -> YamlNode:
     fields["environment"] = at(service.get("environment").mapping | step.get("environment").mapping)
     fields["networks"] = at(dict.fromkeys(service.get("networks").mapping, at(None)))  # without the aliases
     fields["deploy"] = at({"mode": at("replicated-job"), "placement": service.get("deploy").get("placement")})
+    if limit := service.get("deploy").get("labels").mapping.get(_LIMIT):
+        fields["deploy"] = fields["deploy"].put(("labels", _LIMIT), limit)
     return at({**fields, "restart": at("no")})

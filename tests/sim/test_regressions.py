@@ -31,7 +31,7 @@ def test_job_receives_its_secret():
         await cluster.until("the job runs", lambda: "" if host.engine.running() else "no container")
         assert read_secrets(host) == [b"hush"]
         assert len(cluster.tasks("job")) == 1, "the first attempt was rejected"
-        await cluster.remove("job")
+        await cluster.api("DELETE", "/services/job?force=1")
 
     play(scenario, managers=1, workers=0)
 

@@ -19,7 +19,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.core.api.views import host_name
 from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
 from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.update import going
@@ -44,6 +43,7 @@ from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.store import Delete, Group, Put, View
+from swarm_agent.core.store.writes import Write
 
 
 class Interruption(NamedTuple):
@@ -212,7 +212,7 @@ def _is_unconnected(view: View, service: Service) -> bool:
 def _end_protection(view: View, group: Group, found: list[Interruption], now: int) -> Group:
     """Return the group with ``interrupted_at`` in each service that has such work and stays."""
     ids = {one.work.task.service_id for one in found}
-    writes = []
+    writes: list[Write] = []
     for write in group.writes:
         if isinstance(write, Put) and write.record.id in ids:
             ids.remove(write.record.id)
@@ -226,8 +226,9 @@ def _end_protection(view: View, group: Group, found: list[Interruption], now: in
 
 
 def _describe(view: View, work: ProtectedWork) -> str:
-    task = work.task
-    return f"task {task.id[:12]} of {task.service_name} on {host_name(view, task.node_id)} {work.text}"
+    task, node = work.task, view.nodes.get(work.task.node_id)
+    host = (node and node.description.hostname) or task.node_id
+    return f"task {task.id[:12]} of {task.service_name} on {host} {work.text}"
 
 
 def _format_docker_way(view: View, work: ProtectedWork) -> str:

@@ -57,7 +57,8 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
         if step["Action"] == "keep" and not step.get("Reasons"):
             continue
         where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
-        print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
+        stops = "  (the present task stops)" if step.get("Stops") else ""
+        print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}{stops}")
         for line in _reasons(step):
             print(line)
     for warning in answer.get("Warnings", ()):

@@ -274,6 +274,7 @@ def test_dry_run_has_the_refusals_of_its_command(tmp_path, line):
     [
         ("swarm_service", {"name": "shop_web", "state": "restarted"}),
         ("swarm_service", {"name": "shop_web", "state": "rolled_back"}),
+        ("swarm_service", {"name": "shop_web", "state": "rolled_back", "revision": 1}),
         ("swarm_service", {"name": "shop_web", "state": "absent"}),
         ("swarm_stack", {"name": "shop", "state": "rolled_back", "deployment": 1}),
         ("swarm_stack", {"name": "shop", "state": "absent"}),

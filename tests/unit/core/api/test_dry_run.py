@@ -113,7 +113,6 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/departures",  # takes plan=1
         "/swarm-agent/state-backup",
         "/swarm-agent/restored-data/give-up",
-        "/swarm-agent/services/x/rollback",
         "/swarm-agent/services/x/pause",
         "/swarm-agent/services/x/retry",
         "/swarm-agent/services/x/recover",  # takes plan=1

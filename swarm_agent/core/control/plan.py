@@ -1,6 +1,6 @@
 """Dry runs: runs the controllers to completion on a view that is discarded.
 
-Simulated nodes carry out everything at once, and an update replaces all slots together. So the result shows where everything would end up from
+Simulated nodes carry out everything at once, protected work has ended, and an update replaces all slots together. So the result shows where everything would end up from
 the current state, not the steps of a rolling update.
 """
 
@@ -12,7 +12,9 @@ import msgspec
 
 from swarm_agent.core.control.allocator import allocate_network, allocate_service
 from swarm_agent.core.control.controller import run_all
+from swarm_agent.core.control.extensions import TaskHold
 from swarm_agent.core.control.memory import Memory
+from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.service import reconcile_service
 from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.scheduler.feasibility import local_volumes
@@ -31,7 +33,7 @@ from swarm_agent.core.objects.stored.records import (
     Task,
     TaskStatus,
 )
-from swarm_agent.core.store import Store
+from swarm_agent.core.store import Store, View
 
 ROUNDS = 40  # at most; a service settles in far fewer
 
@@ -84,10 +86,26 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     if p.view.revisions.get(revision.id) is None:
         p.put(revision)
     p.put(_at_once(service))
+    for row in list_finished(p.view, p.extensions.task_holds, _at_once(service), p.now):
+        p.put(row)
     _run(p, service.id)
     after = filter(_fills_slot, p.view.tasks.by("service", service.id))
     placed = [task if task.node_id else _predict_node(p, task) for task in after]
     return compare_slots(p.view.base.tasks.by("service", service.id), placed, revision.id)
+
+
+def list_finished(view: View, holds: Sequence[TaskHold], service: Service, now: int) -> list[Service | Task]:
+    """Return the rows as they are once the protected work has ended for which a service's change waits."""
+    rows: dict[str, Service | Task] = {}
+    own = protection.list_work(view, holds, service, now)
+    for work in (*own, *protection.list_dependent_work(view, holds, service, now)):
+        task, owner = work.task, view.services.get(work.task.service_id)
+        if owner is not None and (owner.job is not None or dependencies.is_awaited(view, owner)):
+            status = msgspec.structs.replace(task.status, state=TaskState.COMPLETE, finished_at=now)
+            rows[task.id] = msgspec.structs.replace(task, status=status)
+        elif owner is not None:
+            rows[owner.id] = msgspec.structs.replace(owner, interrupted_at=now)
+    return list(rows.values())
 
 
 def compare_slots(before: Iterable[Task], after: Iterable[Task], revision_id: str) -> tuple[PlanStep, ...]:

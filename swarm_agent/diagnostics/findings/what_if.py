@@ -19,7 +19,7 @@ import msgspec
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.control.model import ClusterModel
-from swarm_agent.core.control.plan import compare_slots
+from swarm_agent.core.control.plan import compare_slots, list_finished
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import live, lost_node, runs_under_lease
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -168,6 +168,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     store = model.store
     lost = [node for node in map(store.nodes.get, question.lose) if node is not None]
     added, unrouted = "", _list_unrouted(store, question.lose)
+    _finish_protected_work(model, question.drain)
     tasks = list(store.tasks.all()) if question.drain or question.activate else []
     if lost:
         model.write(*map(_down, lost))
@@ -250,6 +251,15 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
     )
+
+
+def _finish_protected_work(model: ClusterModel, node_id: str) -> None:
+    """Let the work end for which a drain of this node waits, because it never does in the model."""
+    store, holds = model.store, model.controllers.extensions.task_holds
+    ids = {task.service_id for task in store.tasks.by("node", node_id)} if node_id else set()
+    for service in map(store.services.get, sorted(ids)):
+        if service is not None and (rows := list_finished(store, holds, service, model.now)):
+            model.write(*rows)
 
 
 def _list_steps(store: Store, tasks: list[Task], question: Supposition) -> Iterable[SlotChange]:

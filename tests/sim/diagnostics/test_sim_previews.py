@@ -20,6 +20,7 @@ from swarm_agent.diagnostics.api.dashboard.dashboard_actions import ACTIONS
 from swarm_agent.diagnostics.findings.what_if import Paper, answer, model_of, present
 from swarm_agent.wiring.admission import ADMISSION
 from swarm_agent.wiring.control import CONTROL
+from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
 long = pytest.mark.part("sim-long")
@@ -140,12 +141,12 @@ def unbalance(shop):
     set_availability(shop, "w1", "active")
 
 
-def start_job(shop):
-    job = {
-        "Name": "job",
-        "Mode": {"ReplicatedJob": {}},
-        "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
-    }
+def start_job(shop, runs_s=30):
+    for host in shop.cluster.hosts.values():
+        host.engine.registry["job:1"] = Program(runs_s=runs_s)
+    template = {"ContainerSpec": {"Image": "job:1"}}
+    labels = {"swarm-agent.depends-on": "shop_db", "com.docker.stack.namespace": "shop"}
+    job = {"Name": "job", "Labels": labels, "Mode": {"ReplicatedJob": {}}, "TaskTemplate": template}
     shop.call("POST", "/services/create", job)
     shop.sleep(5)
 
@@ -166,7 +167,7 @@ CASES = {
     "restart, global": ({"do": "restart", "service": "shop_agent"}, None, {"replace"}),
     "restart, stopped": ({"do": "restart", "service": "shop_web"}, lambda s: s.succeed("stop"), {"create"}),
     "restart, given up": ({"do": "restart", "service": "once"}, give_up, {"create"}),
-    "restart, job": ({"do": "restart", "service": "job"}, start_job, {"replace"}),
+    "restart, job": ({"do": "restart", "service": "job"}, lambda s: start_job(s, 70), {"replace"}),
     "scale up": ({"do": "scale", "service": "shop_web", "replicas": 5}, None, {"create", "keep"}),
     "scale down": ({"do": "scale", "service": "shop_web", "replicas": 1}, None, {"remove", "keep"}),
     "rollback": ({"do": "rollback", "service": "shop_web"}, release, {"replace"}),
@@ -221,6 +222,27 @@ def test_refusals_are_those_of_the_command(shop):
     check("scale agent=3 --dry-run", do="scale", service="shop_agent", replicas=3)
     release_slowly(shop)
     check("restart web --dry-run", do="restart", service="shop_web")
+
+
+@long
+@pytest.mark.parametrize(
+    "action",
+    [
+        {"do": "restart", "service": "shop_db"},
+        {"do": "scale", "service": "shop_db", "replicas": 0},
+        {"do": "drain", "node": "m1"},
+    ],
+)
+def test_action_that_waits_for_a_job_shows_its_end_result(shop, action):
+    start_job(shop)
+    before, page = observe(shop), preview(shop, **action)
+    assert "this change waits" in page.text
+    assert confirm(shop, page.form).status == 303
+    shop.sleep(100)
+    before = {key: one for key, one in before.items() if key[0] != "job"}  # it has completed
+    assert Counter((task, old, new) for task, _, old, new in page.list_steps()) == list_changes(
+        before, observe(shop)
+    )
 
 
 def test_rollback_shows_what_it_returns_to(shop):

@@ -1,12 +1,15 @@
 """Services keep running when a host fails halfway."""
 
 import asyncio
+import contextlib
 import os
 import random
 import signal
+from unittest import mock
 
 import pytest
 
+from swarm_agent.core.agent.tasks.runner import Runner
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.system import slowness
@@ -202,15 +205,16 @@ def list_writers(c):
     return [one for _, one in writers]
 
 
-async def end_falsely_while_the_agent_is_down(c, how, *, is_recovering=False):
-    """The leader knows no pid of a database that is recovering, because its task is still starting."""
+async def end_falsely_while_the_agent_is_down(c, how, *, is_recovering=False, has_pid=True):
+    """A database that is recovering is still starting, so the leader may not have received its pid."""
     c["w1"].engine.registry["db:1"] = Program(stop_s=5, healthy_after_s=900 if is_recovering else 1)
     pinned = {"Placement": {"Constraints": ["node.hostname==w1"]}}
-    await c.create(
-        "db", 1, "db:1", Container=VOLUME | {"Healthcheck": {"Test": ["CMD", "x"]}}, TaskTemplate=pinned
-    )
-    await asyncio.sleep(10)
-    assert bool(c.tasks("db")[0].status.container.pid) != is_recovering
+    with contextlib.nullcontext() if has_pid else mock.patch.object(Runner, "_report_process"):
+        await c.create(
+            "db", 1, "db:1", Container=VOLUME | {"Healthcheck": {"Test": ["CMD", "x"]}}, TaskTemplate=pinned
+        )
+        await asyncio.sleep(10)
+    assert bool(c.tasks("db")[0].status.container.pid) == has_pid
     engine, (container,) = c["w1"].engine, list_writers(c)
     engine.images["db:1"] = engine.registry["db:1"] = Program(stop_s=5)
     await c["w1"].kill()
@@ -225,10 +229,14 @@ async def end_falsely_while_the_agent_is_down(c, how, *, is_recovering=False):
 
 @pytest.mark.parametrize("how", ["docker stop", "docker rm -f"])
 @pytest.mark.parametrize("down_s", [0, 60, pytest.param(600, marks=scripted)])
-@pytest.mark.parametrize("is_recovering", [False, True])
-def test_process_that_survives_while_the_agent_is_down_gets_no_second_writer(how, down_s, is_recovering):
+@pytest.mark.parametrize(("is_recovering", "has_pid"), [(False, True), (True, True), (True, False)])
+def test_process_that_survives_while_the_agent_is_down_gets_no_second_writer(
+    how, down_s, is_recovering, has_pid
+):
     async def story(c):
-        container = await end_falsely_while_the_agent_is_down(c, how, is_recovering=is_recovering)
+        container = await end_falsely_while_the_agent_is_down(
+            c, how, is_recovering=is_recovering, has_pid=has_pid
+        )
         await asyncio.sleep(down_s)
         c["w1"].start()
         await wait_for(c, "replaced", lambda: list_writers(c) not in ([], [container]), 60)
@@ -241,7 +249,7 @@ def test_process_that_survives_while_the_agent_is_down_gets_no_second_writer(how
 @pytest.mark.parametrize("how", ["docker stop", "docker rm -f"])
 def test_surviving_process_of_a_removed_service_is_stopped(how):
     async def story(c):
-        container = await end_falsely_while_the_agent_is_down(c, how, is_recovering=True)
+        container = await end_falsely_while_the_agent_is_down(c, how, is_recovering=True, has_pid=False)
         await c.remove("db")
         await asyncio.sleep(60)
         c["w1"].start()

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from swarm_agent.core.dispatcher.liveness import UNREACHABLE_S
 from swarm_agent.core.netd import lease_watchdog
 from swarm_agent.core.objects.leases import FENCE_S, LEASE_S
 from tests.cluster.network.lab import until
@@ -203,6 +204,27 @@ def test_neither_agent_nor_engine_is_needed_to_end_it(lab: Lab) -> None:
     finally:
         lab[old].space.run("rm", "-f", "/run/docker.pid")
         lab[old].start_engine()
+        lab[old].start_agent()
+    settled(lab)
+
+
+def test_announced_restart_excuses_a_host_only_while_its_kernel_replies(lab: Lab) -> None:
+    old, _ = holder(lab)
+    node_id = lab.node_id(old)
+
+    def read_state() -> str:
+        return str(lab[1].get(f"/nodes/{node_id}")["Status"]["State"])
+
+    assert lab[old].call_api("POST", "/swarm-agent/announce-restart?seconds=240")[0] < 300
+    lab[old].kill_agent()
+    try:
+        time.sleep(2 * UNREACHABLE_S)
+        assert read_state() == "ready"
+        lab.cut(old)
+        until(lambda: read_state() == "down", "the node is down", 60)
+        elsewhere(lab, old)
+    finally:
+        lab.mend(old)
         lab[old].start_agent()
     settled(lab)
 

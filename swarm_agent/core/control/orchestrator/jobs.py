@@ -10,7 +10,7 @@ import msgspec
 
 from swarm_agent.core.control.controller import Scanned, Steps
 from swarm_agent.core.control.orchestrator import abandonment, global_, job_timeout, protection
-from swarm_agent.core.control.orchestrator.slot import given_up, reconcile_tasks
+from swarm_agent.core.control.orchestrator.slot import given_up, is_being_stopped, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
 from swarm_agent.core.control.tasks import aim, at_work, invalid_node, live, make
@@ -125,6 +125,7 @@ def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str, run: 
                 run.earlier.add(slot_key)
             else:
                 forget_removed(p, aim(p, task, TaskState.REMOVE))
+    _await_interrupted(p, service, slot_key, run)
     mine = [t for t in tasks if t.iteration == iteration and t.desired_state != TaskState.REMOVE]
     for task in mine if any(t.status.state == TaskState.COMPLETE for t in mine) else ():
         if at_work(task):
@@ -137,6 +138,15 @@ def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str, run: 
         reap_slot(p, service, tasks)
         tasks = p.at(service.id, slot_key)
     return [t for t in tasks if t.iteration == iteration and t.desired_state != TaskState.REMOVE]
+
+
+def _await_interrupted(p: Transaction, service: Service, slot_key: int | str, run: Run) -> None:
+    """Have a forced run wait until the earlier one has stopped, so that two migrations do not overlap."""
+    iteration = service.job.iteration if service.job is not None else 0
+    tasks = p.at(service.id, slot_key) if service.interrupted_at else ()
+    if any(task.iteration != iteration and is_being_stopped(p, task) for task in tasks):
+        run.earlier.add(slot_key)
+        run.changed.add(slot_key)  # the wait has a deadline
 
 
 def waits_for_its_time(service: Service) -> bool:

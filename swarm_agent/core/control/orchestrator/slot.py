@@ -320,7 +320,9 @@ def _hand_over(p: Transaction, service: Service, tasks: list[Task]) -> None:
     stale = [t for t in alive if t not in present]
     if present and stale:
         best = _best(present)
-        over = _may_take_over(p, service, best, stale) and claim_turn(p, service, best, stale)
+        # A stale task may have begun its work only after its successor was created.
+        is_free = not any(_must_finish(p, service, task) for task in stale)
+        over = is_free and _may_take_over(p, service, best, stale) and claim_turn(p, service, best, stale)
         for task in stale:
             # in the last two cases it never ran
             if over or not task.node_id or task.desired_state == TaskState.READY:
@@ -337,6 +339,10 @@ def _hand_over(p: Transaction, service: Service, tasks: list[Task]) -> None:
         for task in rest:
             if task is not keep:
                 aim(p, task, TaskState.SHUTDOWN)
+
+
+def _must_finish(p: Transaction, service: Service, task: Task) -> bool:
+    return protection.must_wait(p, service, task, Key(KeyKind.SLOT, service.id, task.slot_key))
 
 
 def _best(tasks: list[Task]) -> Task:
@@ -388,9 +394,11 @@ def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> Non
     if replacement.cause == impairment.CAUSE:
         _evacuate(p, replacement, old, node)
         return
-    wanted = replacement.cause != "drain" or draining(node)
+    wanted = (replacement.cause != "drain" or draining(node)) and not _must_finish(p, service, old)
     if not wanted and replacement.status.state < TaskState.RUNNING:
-        aim(p, replacement, TaskState.REMOVE)  # the node is no longer draining
+        aim(
+            p, replacement, TaskState.REMOVE
+        )  # the node is no longer draining, or the task has begun its work
         return
     stuck = replacement.status.state == TaskState.PENDING
     if stuck and replacement.cause != "drain":
@@ -550,6 +558,13 @@ def _may_be_second_writer(p: Transaction, task: Task, leaving: list[Task]) -> bo
     ):
         return True
     return any(impairment.may_still_write(p.view, t) for t in leaving)
+
+
+def is_being_stopped(p: Transaction, task: Task) -> bool:
+    """Return whether a task that was asked to stop may still run, and its time for that is not over."""
+    if live(task) or task.status.state < TaskState.READY or stopped(p.view, task):
+        return False
+    return p.now < p.changed_at(task) + _get_grace(p, task) + KILL_MARGIN
 
 
 def _get_grace(p: Transaction, task: Task) -> int:

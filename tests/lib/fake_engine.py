@@ -842,6 +842,7 @@ def _inspect(container: Container) -> dict[str, Any]:
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {
         "Id": container.id,
+        "Image": container.body["Image"],  # the image's id, which is its name here
         "Name": f"/{container.name}",
         "State": state,
         "Config": config,

@@ -35,6 +35,7 @@ class Result(NamedTuple):
     text: str  # all that the user reads
     changes: frozenset[tuple[str, str]] = frozenset()  # of a plan: each action, with its service
     held: frozenset[tuple[str, str]] | None = None  # likewise, what swarmctl's partial plan holds back
+    code: int | None = None  # of swarmctl
 
 
 def _monotonic() -> float:
@@ -142,8 +143,8 @@ class Swarmctl:
         self.meanwhile: Callable[[], None] | None = None
 
     @contextlib.contextmanager
-    def connect(self) -> Iterator[None]:
-        """Replace the clients' sockets and clocks."""
+    def connect(self, open_socket: Callable[[Any], None] | None = None) -> Iterator[None]:
+        """Replace the clients' clocks, and their sockets or, without ``open_socket``, all their HTTP."""
 
         def exchange(method: str, target: str, body: bytes | None) -> tuple[Any, bytes]:
             status, content = self.swarm.exchange(method, target, body)
@@ -153,11 +154,20 @@ class Swarmctl:
             "time.monotonic": _monotonic,
             "time.sleep": _sleep,
             "asyncio.to_thread": _call_without_thread,
-            "swarm_agent.cli.client.send_request": lambda _, line, body, *_a, **_k: exchange(*line, body),
-            f"{PLUGINS}.module_utils._client.Client.exchange": lambda _, *request: exchange(*request[:3]),
             "ansible.module_utils.basic.AnsibleModule.log": lambda *_a, **_k: None,
             "sys.stdin": io.StringIO(),
         }
+        if open_socket is None:
+            replaced |= {
+                "swarm_agent.cli.client.send_request": lambda _, line, body, *_a, **_k: exchange(*line, body),
+                f"{PLUGINS}.module_utils._client.Client.exchange": lambda _, *request: exchange(*request[:3]),
+            }
+        else:
+            names = (
+                "swarm_agent.cli.client.ApiConnection",
+                f"{PLUGINS}.module_utils._client._UnixConnection",
+            )
+            replaced |= {f"{name}.connect": lambda one: open_socket(one) for name in names}  # noqa: PLW0108 - a method
         with contextlib.ExitStack() as stack:
             for function, name, defaults in _list_clock_defaults():
                 stack.callback(setattr, function, name, getattr(function, name))
@@ -184,7 +194,7 @@ class Swarmctl:
                 cli.main(["--socket", self.socket, *words])
             except SystemExit as end:
                 code = end.code
-        return Result(not code, out.getvalue() + err.getvalue()), out.getvalue()
+        return Result(not code, out.getvalue() + err.getvalue(), code=code or 0), out.getvalue()
 
     def run_module(self, name: str, /, **options: Any) -> Result:
         with contextlib.redirect_stdout(io.StringIO()) as out:

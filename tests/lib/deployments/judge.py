@@ -11,8 +11,10 @@ from typing import Any, NamedTuple
 from tests.lib.deployments.clients import WAYS, Swarmctl
 from tests.lib.deployments.model import BrokenPromise, Step, require
 from tests.lib.deployments.operations import OperatedModel
-from tests.lib.deployments.stories import PLAIN, Edit, Story, edit, write_story
+from tests.lib.deployments.rough import RoughModel
+from tests.lib.deployments.stories import PLAIN, Command, Edit, Story, edit, write_story
 from tests.lib.deployments.swarm import Swarm
+from tests.lib.deployments.wire import Wire
 from tests.lib.sim_cluster import simulation
 from tests.sim.minimise import shrink, without_a_part
 
@@ -31,9 +33,10 @@ class Verdict(NamedTuple):
 def play(story: Story, way: type[Swarmctl]) -> list[Step]:
     with tempfile.TemporaryDirectory() as folder, simulation(story.seed) as sim:
         client = way(Swarm(sim, story), Path(folder))
-        with client.connect():
+        wire = Wire(client.swarm)
+        with client.connect(wire.connect if story.is_rough else None):
             client.swarm.start()
-            model = OperatedModel(client)
+            model = RoughModel(client, wire) if story.is_rough else OperatedModel(client)
             model.play()
     return model.steps
 
@@ -81,10 +84,22 @@ def judge(story: Story, ways: Ways = WAYS) -> Verdict | None:
 def _list_simpler(change: Edit) -> Iterator[Edit]:
     if change.verb == "deploy":
         yield from (Edit("deploy", fewer) for fewer in without_a_part(change.arguments))
+    elif change.verb == "cut":
+        yield from (Edit("cut", fewer) for fewer in without_a_part(change.arguments))
+    elif change.verb == "race":
+        form, first, second = change.arguments
+        yield from (edit("race", form, one, second) for one in _list_plainer(first))
+        yield from (edit("race", form, first, one) for one in _list_plainer(second))
     elif change.verb == "add":
         name, service = change.arguments
         plainer = (service._replace(**{field: value}) for field, value in PLAIN._asdict().items())
         yield from (edit("add", name, one) for one in plainer if one != service)
+
+
+def _list_plainer(command: Command) -> Iterator[Command]:
+    for field in ("cut", "is_forced", "is_guarded", "broken", "only"):
+        if getattr(command, field):
+            yield command._replace(**{field: Command._field_defaults[field]})
 
 
 def _list_smaller(story: Story) -> Iterator[Story]:

@@ -106,12 +106,15 @@ class Model:
                 continue
             self.note_what_works()
             before = self.live
-            result = getattr(self, edit.verb.replace("-", "_"))(*edit.arguments) or Result(True, "")
+            result = self.execute(edit)
             specs = {name: one["Spec"] for name, one in self.swarm.inspect_services().items()}
             self.steps.append(Step(edit, result.is_ok, self.live, specs, result.text, self.exception))
             self.stopped &= self.live.keys()
             self.check_volumes(before)
             self.check_findings()
+
+    def execute(self, edit: Edit) -> Result:
+        return getattr(self, edit.verb.replace("-", "_"))(*edit.arguments) or Result(True, "")
 
     def note_what_works(self) -> None:
         """A release without tasks has not failed. ``is_proven`` distinguishes it from one that has run."""

@@ -14,6 +14,9 @@ GLOBAL, JOB, WORKER = "agent", "migrate", "queue"  # the last is restarted only 
 EXITS = "exits:1"  # with 0, after a second
 FIRST_FULL_SEED = 1000  # lower seeds keep the stories with which they once found faults
 FIRST_EXTENDED_SEED = 100_000  # likewise
+FIRST_ROUGH_SEED = 1_000_000  # likewise
+LOST_REQUEST, LOST_RESPONSE = "lost-request", "lost-response"
+BEFORE_COMMIT, AFTER_COMMIT = "leader-dies-before-commit", "leader-dies-after-commit"
 GOOD_IMAGES = ("app:1", "app:2", "app:3", "other:1")
 STORE_IMAGES = ("store:1", "store:2")  # these have a VOLUME
 BAD_IMAGES = ("crash:1", "late-crash:1", "missing:1")
@@ -52,6 +55,23 @@ PLAIN = Service()
 Services = dict[str, Service]
 
 
+class Command(NamedTuple):
+    """What one of two pipelines does to a stack with a migration."""
+
+    verb: str = "deploy"  # or rollback, restart of the migration, or prune for a release without it
+    release: int = 0
+    delay_s: float = 0.0
+    only: str = ""
+    broken: str = ""  # the service whose release fails
+    is_guarded: bool = False
+    is_forced: bool = False
+    cut: str = ""
+
+    def __repr__(self) -> str:
+        stated = (f"{key}={value!r}" for key, value in self._asdict().items() if value)
+        return f"Command({', '.join(stated)})"
+
+
 class Edit(NamedTuple):
     """One of these, with its arguments:
 
@@ -69,6 +89,10 @@ class Edit(NamedTuple):
     leader or a lost node while the client waits, and ``outage`` for an external cause that crashes the new
     release until the client has ended. ``only=NAME`` deploys one service, without pruning.
     ``AGE`` counts the earlier deployments that worked, from the latest.
+
+    ``cut KIND...`` loses the next edit's writes or their responses, or kills the leader during them.
+    ``race FORM COMMAND COMMAND`` runs two pipelines at once on another stack, after all other edits. Its
+    migration is a ``job``, a one-time ``task`` or a ``step`` of ``pre_start``, and the same in all races.
     """
 
     verb: str
@@ -89,6 +113,10 @@ class Story(NamedTuple):
     is_recommended: bool = False
     has_policy: bool = False
     prunes_all_lists: bool = False  # with the option of the lists, instead of the entry's
+
+    @property
+    def is_rough(self) -> bool:
+        return any(one.verb in ("cut", "race") for one in self.edits)
 
     @property
     def workers(self) -> int:
@@ -411,7 +439,49 @@ class ExtendedAuthor(FullAuthor):
         self.write("plan-step", self.choose_name())
 
 
+class RoughAuthor(ExtendedAuthor):
+    """Also cuts the clients' writes, and lets two pipelines race."""
+
+    WRITES = ("deploy", "rollback", "rollback-to", "rotate", "restart", "run", "scale", "stop", "start")
+
+    def choose_cut(self) -> str:
+        return self.rng.choice((LOST_REQUEST, LOST_RESPONSE, LOST_RESPONSE, BEFORE_COMMIT, AFTER_COMMIT))
+
+    def choose_command(self, verbs: tuple[str, ...], delay_s: float) -> Command:
+        command = Command(self.rng.choice(verbs), self.count(), delay_s)
+        if command.verb == "deploy":
+            command = command._replace(
+                only=self.rng.choice(("", "", "", "web", "api", "migrate")),
+                broken=self.rng.choice(("web", "api", "migrate")) * self.happens(0.3),
+                is_guarded=self.happens(0.3),
+            )
+        return command._replace(is_forced=self.happens(0.1), cut=self.choose_cut() * self.happens(0.3))
+
+    def choose_race(self, form: str) -> Edit:
+        """The later command comes at once, during the migration, or during the update that follows it."""
+        earlier = self.choose_command(("deploy",), 0.0)
+        delay_s = self.rng.choice((0.0, 0.01, 1.0, 4.0, 8.0, 12.0, 16.0, 20.0))
+        later = self.choose_command(("deploy", "deploy", "deploy", "prune", "rollback", "restart"), delay_s)
+        if self.happens(0.15):  # a pipeline was started twice
+            later = earlier._replace(delay_s=delay_s)
+        return edit("race", form, *self.rng.sample((earlier, later), 2))
+
+    def write_story(self, seed: int) -> Story:
+        story, edits = super().write_story(seed), []
+        for one in story.edits:
+            if one.verb in self.WRITES and not {"elect", "lose"} & set(one.arguments) and self.happens(0.5):
+                edits.append(edit("cut", *(self.choose_cut() for _ in range(self.rng.choice((1, 1, 2))))))
+            edits.append(one)
+        form = self.rng.choice(("job", "task", "step"))
+        return story._replace(
+            edits=(*edits, self.choose_race(form), self.choose_race(form)),
+            managers=3 if self.happens(0.3) else story.managers,
+        )
+
+
 def write_story(seed: int) -> Story:
+    if seed >= FIRST_ROUGH_SEED:
+        return RoughAuthor(seed).write_story(seed)
     if seed >= FIRST_EXTENDED_SEED:
         return ExtendedAuthor(seed).write_story(seed)
     return (FullAuthor if seed >= FIRST_FULL_SEED else Author)(seed).write_story(seed)

@@ -7,6 +7,7 @@ import contextvars
 import json
 import re
 from collections import Counter
+from collections.abc import Coroutine
 from typing import Any, NamedTuple
 
 import h11
@@ -126,9 +127,12 @@ class Swarm:
         else:
             self._healthy[container] = process
 
-    def sleep(self, seconds: float) -> None:
+    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
         self._services = None
-        self.sim.run(asyncio.sleep(seconds))
+        return self.sim.run(work)
+
+    def sleep(self, seconds: float) -> None:
+        self.run(asyncio.sleep(seconds))
 
     def change_leader(self) -> None:
         """Kill the leader's daemon, and start it again. With several managers, another one leads by then."""
@@ -141,8 +145,7 @@ class Swarm:
             old.start()
             await self.cluster.any_leader()
 
-        self._services = None
-        self.sim.run(restart())
+        self.run(restart())
 
     def set_node(self, state: str) -> None:
         """Make the worker node lost, drained or active. Only an active one is lost or drained."""
@@ -168,8 +171,7 @@ class Swarm:
         return counts.get(place, 0) if place else sum(counts.values())
 
     def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
-        self._services = None
-        return self.sim.run(self._exchange(method, target, body or b""))
+        return self.run(self._exchange(method, target, body or b""))
 
     async def _exchange(self, method: str, target: str, body: bytes) -> tuple[int, bytes]:
         if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
@@ -254,7 +256,7 @@ def _list_written(container: Container) -> dict[str, str]:
     return {one["Source"]: one["Target"] for one in mounts if not container.volumes[one["Source"]]}
 
 
-def _read_release(environment: list[str] | None) -> int:
+def read_release(environment: list[str] | None) -> int:
     return int(dict(one.split("=", 1) for one in environment or ()).get("RELEASE", 0))
 
 
@@ -272,7 +274,7 @@ def _read_process(host: SimHost, container: Container) -> Process:
     return Process(
         _read_name(container),
         container.body["Image"],
-        _read_release(container.body.get("Env")),
+        read_release(container.body.get("Env")),
         _read_volume(container.mounts),
         secrets.get("password", ""),
         secrets.get("token", ""),
@@ -289,7 +291,7 @@ def read_spec(spec: Json) -> Service:
     return Service(
         place="" if spec["Name"].removeprefix(PREFIX) in (*NAMES, JOB) else place,
         image=container["Image"],
-        release=_read_release(container.get("Env")),
+        release=read_release(container.get("Env")),
         replicas=spec["Mode"].get("Replicated", {}).get("Replicas", 1),
         port=sum(one["PublishedPort"] for one in (spec.get("EndpointSpec") or {}).get("Ports") or ()),
         host=spec["Labels"].get(HOSTS, ""),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.lib.deployments import judge
-from tests.lib.deployments.stories import FIRST_EXTENDED_SEED, write_story
+from tests.lib.deployments.stories import FIRST_ROUGH_SEED, write_story
 from tests.tiers import split_seeds
 
 SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12")) * 10
@@ -17,7 +17,7 @@ ONCE_FAILED = [
     for entry in tomllib.loads((Path(__file__).parents[1] / "once_failed.toml").read_text())["deployments"]
 ]
 IN_CI = 4
-OTHERS = range(FIRST_EXTENDED_SEED, FIRST_EXTENDED_SEED + SEEDS)
+OTHERS = range(FIRST_ROUGH_SEED, FIRST_ROUGH_SEED + SEEDS)
 
 
 @pytest.mark.parametrize("seed", split_seeds([*ONCE_FAILED, *OTHERS], "sim-long", IN_CI))

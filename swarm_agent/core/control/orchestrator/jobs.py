@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.control.controller import Scanned, Steps
-from swarm_agent.core.control.orchestrator import abandonment, global_, job_timeout, protection
+from swarm_agent.core.control.orchestrator import abandonment, dependencies, global_, job_timeout, protection
 from swarm_agent.core.control.orchestrator.slot import given_up, is_being_stopped, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
@@ -141,9 +141,10 @@ def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str, run: 
 
 
 def _await_interrupted(p: Transaction, service: Service, slot_key: int | str, run: Run) -> None:
-    """Have a forced run wait until the earlier one has stopped, so that two migrations do not overlap."""
+    """Have a run wait until an interrupted one has stopped, so that two migrations do not overlap."""
     iteration = service.job.iteration if service.job is not None else 0
-    tasks = p.at(service.id, slot_key) if service.interrupted_at else ()
+    may_be_migration = iteration and dependencies.is_declared_once(service.spec)
+    tasks = p.at(service.id, slot_key) if may_be_migration and protection.is_enabled(p.view) else ()
     if any(task.iteration != iteration and is_being_stopped(p, task) for task in tasks):
         run.earlier.add(slot_key)
         run.changed.add(slot_key)  # the wait has a deadline

@@ -562,7 +562,7 @@ def _may_be_second_writer(p: Transaction, task: Task, leaving: list[Task]) -> bo
 
 def is_being_stopped(p: Transaction, task: Task) -> bool:
     """Return whether a task that was asked to stop may still run, and its time for that is not over."""
-    if live(task) or task.status.state < TaskState.READY or stopped(p.view, task):
+    if live(task) or stopped(p.view, task):
         return False
     return p.now < p.changed_at(task) + _get_grace(p, task) + KILL_MARGIN
 

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from swarm_agent.cli.client import _key_sources
 from tests.lib.deployments.swarm import Swarm
 
 
@@ -49,7 +50,8 @@ class Pipelines:
             raise errors[0]
 
     def pause(self, seconds: float) -> None:
-        own, streams = self._own.turn, (sys.stdout, sys.stderr)
+        """Also keep what each client would have for itself in a process of its own."""
+        own, streams, keys = self._own.turn, (sys.stdout, sys.stderr), dict(_key_sources)
         self._due[own] = self._swarm.sim.loop.time() + seconds
         while True:
             first = min(self._due, key=self._due.__getitem__)
@@ -59,3 +61,5 @@ class Pipelines:
             first.release()
             own.acquire()
         sys.stdout, sys.stderr = streams
+        _key_sources.clear()
+        _key_sources.update(keys)

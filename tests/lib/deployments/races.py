@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextvars
 import json
+import re
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,7 @@ from unittest import mock
 from tests.lib.deployments.clients import POLL_S, ListedStack, Result, StackModule, Swarmctl
 from tests.lib.deployments.model import require
 from tests.lib.deployments.pipelines import Pipelines
-from tests.lib.deployments.stories import Command
+from tests.lib.deployments.stories import AFTER_COMMIT, BEFORE_COMMIT, Command
 from tests.lib.deployments.swarm import Json, read_release
 from tests.lib.deployments.wire import Wire
 from tests.lib.fake_engine import Container
@@ -25,6 +26,7 @@ from tests.lib.sim_host import SimHost
 STACK = "race"
 MIGRATION_S = 15.0
 TIMEOUT_S = 300
+STOP_AT_ONCE_S = 0.1
 LATENCY_S = 0.02  # lets the other pipeline in between two requests
 SERVERS = {"api", "web"}
 DEPLOYMENTS = ("deploy", "prune")
@@ -67,7 +69,17 @@ class Attempt:
 
     @property
     def is_refused(self) -> bool:
-        return not self.result.is_ok and "--force" in self.result.text
+        return "would interrupt" in self.result.text and self.has_no_deployment
+
+    @property
+    def is_unreached(self) -> bool:
+        """Whether it has found no daemon or no leader before its write."""
+        is_down = re.search(r"cannot reach|not running|did not respond|have a leader", self.result.text)
+        return bool(is_down) and self.has_no_deployment and "may have arrived" not in self.result.text
+
+    @property
+    def has_no_deployment(self) -> bool:
+        return not (self.result.is_ok or re.search(r"deployment \d+ of stack", self.result.text))
 
 
 def list_deployed(command: Command) -> set[str]:
@@ -108,6 +120,7 @@ class Races:
         self.migration = "web-pre-start" if self.form == "step" else _MIGRATE
         self.runs: list[Run] = []
         self.attempts: list[Attempt] = []  # of the present race
+        self.begun: list[Run] = []  # the migrations of the present race that are protected
         self.crowded: list[Run] = []  # migrations that started beside another one
         for host in self.swarm.cluster.hosts.values():
             host.engine.on_start = partial(self._observe_start, host, host.engine.on_start)
@@ -124,10 +137,17 @@ class Races:
         if run.service == _MIGRATE and any(one.container.running for one in self.list_migrations()):
             self.crowded.append(run)
         self.runs.append(run)
+        if run.service == _MIGRATE:
+            loop.call_later(STOP_AT_ONCE_S, self._note_begun, run)
         code = 3 * run.is_broken
         if code or run.service == _MIGRATE:
             lifetime = MIGRATION_S if run.service == _MIGRATE else 0.5
             loop.call_later(lifetime, host.engine.fail, container, code, context=contextvars.Context())
+
+    def _note_begun(self, run: Run) -> None:
+        """The manual excepts a task whose start has crossed the order to stop it."""
+        if not run.container.engine_signals:
+            self.begun.append(run)
 
     def list_migrations(self) -> list[Run]:
         return [one for one in self.runs if one.service == _MIGRATE]
@@ -179,7 +199,7 @@ class Races:
             base = self.execute(Command(release=first.release * 100 + step))
             require(base.result.is_ok, "a good release succeeds", base.result.text)
         self.runs = [one for one in self.runs if one.container.running]
-        self.attempts, known = [], self.read_history()[-1]["Number"]
+        self.attempts, self.begun, known = [], [], self.read_history()[-1]["Number"]
         pipelines, is_module = Pipelines(self.swarm), isinstance(self.client, StackModule)
         self.wire.cuts = [one.cut for one in sorted((first, second), key=lambda one: one.delay_s) if one.cut]
         with (
@@ -212,7 +232,7 @@ class Races:
     def check_migrations(self, details: str) -> None:
         commands, migrations = [one.command for one in self.attempts], self.list_migrations()
         if not any(one.is_forced for one in commands):
-            is_intact = not any(one.container.engine_signals for one in migrations)
+            is_intact = not any(one.container.engine_signals for one in self.begun)
             require(is_intact, "no migration is interrupted without force", details)
         require(not self.crowded, "a migration does not start beside another one", details)
         # After a later release of only the migration, that one is what web waits for.
@@ -223,7 +243,7 @@ class Races:
 
     def check_effects(self, added: list[Json], details: str) -> None:
         """Only a failed migration is repeated by a second deployment of the same files."""
-        commands = [one.command for one in self.attempts if not one.is_refused]
+        commands = [one.command for one in self.attempts if not (one.is_refused or one.is_unreached)]
         verbs = Counter(one.verb for one in commands)
         recorded = Counter(one["State"] == "rollback" for one in added if one["By"] != "the leader")
         require(recorded[True] <= verbs["rollback"], ONCE, details)
@@ -240,6 +260,10 @@ class Races:
             require(any(one["State"] == "rollback" for one in added), "code 3 means a rollback", details)
         if attempt.is_refused:
             self.check_refusal(attempt, other, details)
+        elif attempt.is_unreached:
+            has_died = {attempt.command.cut, other.command.cut} & {BEFORE_COMMIT, AFTER_COMMIT}
+            require(has_died, "a running swarm is reached", details)
+            self.check_unchanged(attempt, other, details)
         elif attempt.result.is_ok:
             self.check_success(attempt, other, added, details)
         else:
@@ -267,6 +291,9 @@ class Races:
         runs = self.list_migrations()
         is_busy = any(one.at - 5 < attempt.ended and attempt.began < one.at + MIGRATION_S + 5 for one in runs)
         require(is_busy and not attempt.command.is_forced, "only a running migration needs force", details)
+        self.check_unchanged(attempt, other, details)
+
+    def check_unchanged(self, attempt: Attempt, other: Attempt, details: str) -> None:
         release = attempt.command.release
         has_run = release != other.command.release and any(one.release == release for one in self.runs)
         require(not has_run, "a refused command changes nothing", details)
@@ -275,7 +302,7 @@ class Races:
 def may_replace(other: Attempt, attempt: Attempt) -> bool:
     """Return whether the other command may have come later, and has then superseded this one."""
     own, theirs = attempt.command, other.command
-    if other.is_refused or theirs.release == own.release:
+    if other.is_refused or other.is_unreached or theirs.release == own.release:
         return False
     is_in_order = attempt.began > other.began + 1 and not (own.cut or theirs.cut)
     is_apart = theirs.verb in DEPLOYMENTS and list_changed(own).isdisjoint(list_changed(theirs))

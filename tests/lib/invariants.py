@@ -201,6 +201,9 @@ class Decisions:
             return
         if options(service.spec.labels).volume_affinity != "require":
             return
+        slot = (t for t in store.tasks.by("service", service.id) if t.slot == task.slot and t.id != task.id)
+        if any(t.node_id == task.node_id and t.status.state == TaskState.PREPARING for t in slot):
+            return  # the slot's last task may have created the volume there, which its node has yet to report
         for name in _volumes_of(revision):
             if any(
                 c.pending and c.current.node_id == task.node_id

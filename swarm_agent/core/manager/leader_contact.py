@@ -57,7 +57,10 @@ class LeaderContact:
             if m.raft_id != settings.raft_id
         ]
         own = next(m for m in voters if m.raft_id == settings.raft_id)
-        return leaderless.say(self._get_name(own.node_id), others, settings.raft_port)
+        name = self._get_name(own.node_id)
+        if any(other.name == name for other in others):
+            name += f" at {own.addr.rpartition(':')[0]}"
+        return leaderless.say(name, others, settings.raft_port)
 
     def _get_name(self, node_id: str) -> str:
         node = self._replica.store.nodes.get(node_id)

@@ -156,6 +156,8 @@ def taken(
             if service.one_off is None:
                 services.append(service_fact(store, service, by_service[service.id], now))
             yield
+        # Without a leader, this finding counts the managers by records that nobody updates.
+        findings = [one for one in findings if not (leaderless and one.code == "NO_SPARE_MANAGER")]
         shown, _ = mutes.apart(findings, store.cluster, now)
         incidents = yield from _collect_incidents(store, shown, now)
         return SwarmFacts(
@@ -186,6 +188,13 @@ def _collect_incidents(
 def host_name(store: Store, node_id: str) -> str:
     node = store.nodes.get(node_id)
     return node_name(node) if node is not None else ""
+
+
+def name_manager(store: Store, node_id: str) -> str:
+    """Return a manager's host name, with its address if another manager has the same name."""
+    name, node = host_name(store, node_id), store.nodes.get(node_id)
+    is_shared = sum(one.role == "manager" and node_name(one) == name for one in store.nodes.all()) > 1
+    return f"{name} at {node.manager_addr.rpartition(':')[0]}" if is_shared and node is not None else name
 
 
 def image_name(template: TaskTemplate | None) -> str:

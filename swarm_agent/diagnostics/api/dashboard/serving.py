@@ -133,7 +133,7 @@ class _Shared:
 async def _add_own_view(backend: Reader, facts: SwarmFacts) -> SwarmFacts:
     """Name this manager. Without a leader, count the managers that it reaches: nobody updates their records."""
     backend = get_unscoped(backend)
-    facts = replace(facts, served_by=overview.host_name(backend.store, backend.node_id))
+    facts = replace(facts, served_by=overview.name_manager(backend.store, backend.node_id))
     if not facts.leaderless:
         return facts
     health = await backend.manager_health()

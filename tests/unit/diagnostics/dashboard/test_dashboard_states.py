@@ -96,8 +96,10 @@ def test_manager_without_a_leader_shows_its_own_view(tmp_path):
         assert await find(home, "nodes", r'id="at">[^<]* (\w+)<') == ["host1"]
 
         backend.stale_s, backend.manager_health, backend.error = 9.0, measure_health, "the-advice"
-        backend.put()
+        lost = backend.store.nodes.get("3" * 25)
+        backend.put(replace(lost, status=replace(lost.status, state=NodeState.DOWN)))
         facts = await home.get("/swarm-agent/overview")
+        assert "NO_SPARE_MANAGER" not in [one["Code"] for one in facts["Troubles"]], "it would count 2 of 3"
         assert (facts["ServedBy"], facts["Managers"], facts["ManagersOf"]) == ("host1", 1, 3)
         assert "NO LEADER on host1" in screen(facts, TopView(), [], 120, 24)[0]
         assert "Managers reachable 1 / 3" in await read(home, "")
@@ -106,6 +108,15 @@ def test_manager_without_a_leader_shows_its_own_view(tmp_path):
             _, page = await clients.call(name, "GET", f"{PAGES}/services")
             (alert,) = re.findall(r'id="leaderless".*?</div>', page, re.DOTALL)
             assert ("host1" in alert, "The-advice" in alert) == (True, name == "admin")
+
+    play(tmp_path, scenario)
+
+
+def test_managers_with_one_name_are_told_apart(tmp_path):
+    async def scenario(home):
+        home.backend.put(a_node("2" * 25, "host1", role="manager", manager_addr="10.0.0.9:2377"))
+        assert (await home.get("/swarm-agent/overview"))["ServedBy"] == "host1 at 10.0.0.1"
+        assert await find(home, "managers", r"serves this page.*?(10\.0\.0\.\d)") == ["10.0.0.1"]
 
     play(tmp_path, scenario)
 

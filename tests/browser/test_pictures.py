@@ -11,6 +11,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, expect
 
 from swarm_agent.core.manager.log_reading import LogLine
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.examination import Examination, PathReport
 from swarm_agent.core.objects.samples import ALL_TASKS, NodeSample, UsagePoint, UsageSample
@@ -103,7 +104,7 @@ async def a_day(home: House) -> None:
     wait(2)
     await update(home, a_service("web", 4, "shop:1.9", **web, **slow))
     wait(1.5)
-    crash(backend, "shop_mail", "task: non-zero exit (137): out of memory")
+    crash(backend, "shop_mail", "task: non-zero exit (137): out of memory", Cause.OUT_OF_MEMORY)
     wait(0.6)  # until that is a finding
     add_usage(backend)
     ids = [one.id for one in backend.store.nodes.all() if one.id != lost.id]

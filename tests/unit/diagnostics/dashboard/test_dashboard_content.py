@@ -22,12 +22,12 @@ from tests.unit.diagnostics.api.test_stats import RESOURCES, report
 from tests.unit.diagnostics.dashboard.test_dashboard import door_to, enter, get, raw
 
 
-def crash(backend, service, error):
+def crash(backend, service, error, cause=""):
     """Each task fails for the third time, and its successor waits out the restart delay."""
     for task in [one for one in backend.store.tasks.all() if one.service_name == service and one.ready]:
         now = backend.now()
         status = replace(task.status, state=TaskState.FAILED, err=error, started_at=now, finished_at=now)
-        backend.put(replace(task, status=status, failures=2))
+        backend.put(replace(task, status=replace(status, err_code=cause), failures=2))
     backend.settle()
 
 

@@ -22,10 +22,12 @@ from http.cookies import CookieError, SimpleCookie
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import parse_qs
 
-from swarm_agent.cli.client import ApiConnection, Failed, ManagerPath, add_command
+from swarm_agent.cli.client import ApiConnection, Failed, ManagerPath, add_command, explain_failure
 from swarm_agent.cli.links.link import LinkRefused
 from swarm_agent.cli.manager_choice import ManagerChoice
+from swarm_agent.cli.repetition import OUTCOME_UNKNOWN, Repetition
 
 PAGES: Final = "/swarm-agent/dashboard"
 KNOWN: Final = re.compile(
@@ -42,15 +44,18 @@ SILENCE_S: Final = 6.0  # managers send something every two seconds in a stream
 LINK_S: Final = 60.0  # for how long the link can be opened, once
 _PASSED_ON: Final = ("content-type", "content-length", "content-security-policy", "x-content-type-options", "referrer-policy", "cross-origin-opener-policy", "cross-origin-resource-policy", "cache-control", "location", "refresh")  # fmt: skip
 RELOAD_S: Final = 3  # of a page for which no manager responds
+_RELOADS: Final = "This page loads again every few seconds."
+_TRY_AGAIN: Final = "Reload this page to try again."
+_ASK_AGAIN: Final = "Reload this page to ask again. The action takes effect only once."
 _STYLE: Final = (
     "body { max-width: 44rem; margin: 3rem auto; padding: 0 1rem; font: 1rem/1.45 system-ui, sans-serif; }"
-    "h1 { font-size: 1.2rem; overflow-wrap: anywhere; }"
+    "h1 { font-size: 1.4rem; } p { overflow-wrap: anywhere; }"
 )
 _PAGE: Final = (
     '<!doctype html><html lang="en"><title>No connection - swarm-agent</title>'
     '<meta name="viewport" content="width=device-width, initial-scale=1">'
     '<meta name="color-scheme" content="light dark"><style>{style}</style>'
-    "<main><h1>{headline}</h1><p>{advice}</p></main></html>"
+    "<main><h1>{headline}</h1><p>{cause}</p><p>{advice}</p></main></html>"
 )
 _STYLE_HASH: Final = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
 _POLICY: Final = f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; frame-ancestors 'none'"
@@ -195,20 +200,14 @@ class Visit(BaseHTTPRequestHandler):
         return shown is not None and hmac.compare_digest(shown.value.encode(), self.server.session.encode())
 
     def _pass_on(self, form: bytes | None = None) -> None:
+        has_key = form is not None and "key" in parse_qs(form.decode(errors="replace"))
+        attempts = Repetition(may_repeat=has_key)
         try:
-            path, answer = self._ask(form)
+            path, answer = self._fetch() if form is None else self._submit(form, attempts, has_key=has_key)
         except _FAILS as err:
             self._hang_up()
-            unknown = "The action may have taken effect anyway, so check the page before you try again."
-            if isinstance(err, LinkRefused):  # repeated logins would get this machine banned
-                self._show(
-                    403, f"The manager refuses the connection: {err}", "Reload this page to try again."
-                )
-            elif form is None:
-                again = "This page loads again every few seconds."
-                self._show(502, f"No manager responds: {err}", again, ("Refresh", str(RELOAD_S)))
-            else:
-                self._show(502, f"No manager responds: {err}", unknown)
+            doubt = _ASK_AGAIN if has_key else OUTCOME_UNKNOWN
+            self._show_failure(err, doubt if attempts.is_in_doubt else "")
             return
         self.send_response(answer.status)
         for name in _PASSED_ON:
@@ -244,41 +243,72 @@ class Visit(BaseHTTPRequestHandler):
             except OSError:
                 return
 
-    def _ask(self, form: bytes | None) -> tuple[str, http.client.HTTPResponse]:
-        """The manager that was asked, and its answer. What can be asked twice is asked of another one if the first cannot answer."""
+    def _fetch(self) -> tuple[str, http.client.HTTPResponse]:
+        """Return the manager that was asked for a page, and its response. Ask another if the first fails."""
         managers = self.server.managers
         path = managers.current()
         try:
-            answer = self._answer(path, form)
+            answer = self._get(path)
         except _FAILS:
-            if form is not None or not managers.replace(path):
+            if not managers.replace(path):
                 raise
         else:
-            if form is not None or answer.status != 503 or not managers.replace(path):
+            if answer.status != 503 or not managers.replace(path):
                 return path, answer
         self._hang_up()
         path = managers.current()
-        return path, self._answer(path, None)
+        return path, self._get(path)
 
-    def _answer(self, path: str, form: bytes | None) -> http.client.HTTPResponse:
-        if self._manager is not None and form is None and self._asked == path:
+    def _submit(
+        self, form: bytes, attempts: Repetition, *, has_key: bool
+    ) -> tuple[str, http.client.HTTPResponse]:
+        """Send a form, and repeat one with a key until its outcome is known, at whichever manager works."""
+        managers = self.server.managers
+        while True:
+            path, is_sent = managers.current(), False
             try:
+                manager = self._connect(is_repeatable=has_key)  # an old connection would leave doubt
+                is_sent = True
+                answer = self._exchange(manager, form)
+            except _FAILS as err:
+                if self._may_resend(path, attempts, is_lost=is_sent, is_final=isinstance(err, LinkRefused)):
+                    continue
+                raise
+            cause = answer.getheader("Swarm-Cause")
+            is_unserved = has_key and (answer.status == 503 or cause == "no_leader")
+            if is_unserved and self._may_resend(path, attempts, is_lost=cause == "outcome_unknown"):
+                continue
+            if manager.sock is not None:  # the action has its result
+                with contextlib.suppress(OSError):
+                    managers.track(manager.sock, self._asked, is_repeatable=True)
+            return path, answer
+
+    def _may_resend(self, path: str, attempts: Repetition, *, is_lost: bool, is_final: bool = False) -> bool:
+        """Take an attempt that failed at ``path``. ``is_final``: that manager would only fail again."""
+        attempts.is_in_doubt |= is_lost
+        is_replaced = self.server.managers.replace(path)
+        if not attempts.is_in_doubt:
+            return is_replaced
+        return (is_replaced or not is_final) and attempts.wait_after_loss(may_have_arrived=is_lost)
+
+    def _get(self, path: str) -> http.client.HTTPResponse:
+        if self._manager is not None and self._asked == path:
+            with contextlib.suppress(*_FAILS):  # the agent has restarted since
                 return self._exchange(self._manager, None)
-            except _FAILS:  # the agent has restarted since
-                pass
-        self._hang_up()  # an action is sent once, so over a connection that is new
+        return self._exchange(self._connect(is_repeatable=True), None)
+
+    def _connect(self, *, is_repeatable: bool) -> ApiConnection:
+        self._hang_up()
         self._manager = manager = ApiConnection(ManagerPath(self.server.managers))
-        manager.is_repeatable, manager.auto_open = form is None, 0
+        manager.is_repeatable, manager.auto_open = is_repeatable, 0
         manager.connect()
         self._asked = manager.manager
-        answer = self._exchange(manager, form)
-        if form is not None and manager.sock is not None:  # the action has its result
-            with contextlib.suppress(OSError):
-                self.server.managers.track(manager.sock, self._asked, is_repeatable=True)
-        return answer
+        return manager
 
     def _exchange(self, manager: ApiConnection, form: bytes | None) -> http.client.HTTPResponse:
         headers = {"Swarm-Read-Only": "1"} if self.server.only_reads else {}
+        if "text/html" in self.headers.get("Accept", ""):
+            headers["Accept"] = "text/html"
         manager.request("GET" if form is None else "POST", self.path, form, headers)
         sock = manager.sock
         answer = manager.getresponse()
@@ -293,9 +323,21 @@ class Visit(BaseHTTPRequestHandler):
             self._manager.close()
             self._manager = None
 
-    def _show(self, status: int, headline: str, advice: str, *headers: tuple[str, str]) -> None:
+    def _show_failure(self, err: OSError | http.client.HTTPException | Failed, doubt: str) -> None:
+        """``doubt``: what to do about a form that may have arrived."""
+        why = err if isinstance(err, Failed) else explain_failure(self.server.managers.current(), err)
+        if doubt:
+            self._show(502, "The outcome is unknown", str(why), doubt)
+        elif isinstance(err, LinkRefused):  # repeated logins would get this machine banned
+            self._show(403, "The manager refuses the connection", str(why), _TRY_AGAIN)
+        elif self.command == "GET":
+            self._show(502, "No manager responds", str(why), _RELOADS, ("Refresh", str(RELOAD_S)))
+        else:
+            self._show(502, "No manager responds", str(why), _TRY_AGAIN)
+
+    def _show(self, status: int, headline: str, cause: str, advice: str, *headers: tuple[str, str]) -> None:
         """Respond with a page that needs nothing from a manager."""
-        page = _PAGE.format(style=_STYLE, headline=html.escape(headline), advice=html.escape(advice))
+        page = _PAGE.format(style=_STYLE, headline=headline, cause=html.escape(cause), advice=advice)
         self._say(status, page, ("Content-Security-Policy", _POLICY), *headers, kind="text/html")
 
     def _say(self, status: int, text: str, *headers: tuple[str, str], kind: str = "text/plain") -> None:

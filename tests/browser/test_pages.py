@@ -69,7 +69,9 @@ class Visitor:
 
     def go(self, page: str) -> None:
         self.page.goto(f"{self.base}{PAGES}/{page}")
-        assert self.page.url.endswith(f"{PAGES}/{page}"), "or another page would be looked at"
+        assert self.page.url.partition("&key=")[0].endswith(f"{PAGES}/{page}"), (
+            "or another page would be looked at"
+        )
 
 
 @contextmanager

@@ -86,6 +86,16 @@ class SshLaptop:
             "\n".join([f"Host {HOST}", *lines, f"Host {HOST} jump", common])
         )
 
+    def add_host(self, alias: str, server: LoopbackSshd, link: SlowLink) -> None:
+        """Make another server known, until the next ``configure``."""
+        (server.folder / "known_hosts").write_text(f"{alias} {(server.folder / 'host_key.pub').read_text()}")
+        with (self.folder / "ssh_config").open("a") as file:
+            file.write(
+                f"Host {alias}\nHostName 127.0.0.1\nPort {link.port}\nHostKeyAlias {alias}\n"
+                f"IdentityFile {server.folder}/key\nIdentitiesOnly yes\n"
+                f"UserKnownHostsFile {server.folder}/known_hosts\nStrictHostKeyChecking yes\n"
+            )
+
     def start(self, *words: str) -> subprocess.Popen[str]:
         process = subprocess.Popen(
             [sys.executable, "-m", "swarm_agent.cli", "-H", f"root@{HOST}", *words],

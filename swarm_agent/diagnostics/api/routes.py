@@ -127,7 +127,7 @@ ROUTES = (
           "Dashboard: history of the last day", "text/html", query=("at", "minutes")),
     route(NODE, DEPLOYER, "GET /swarm-agent/dashboard/plan", actions.show_plan,
           "Dashboard: preview an action", "text/html",
-          query=("do", "service", "node", "replicas", "stack", "to")),
+          query=("do", "service", "node", "replicas", "stack", "to", "key")),
     route(NODE, DEPLOYER, "POST /swarm-agent/dashboard/do", actions.carry_out,
           "Dashboard: apply an action", takes="application/x-www-form-urlencoded", status=303),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/assets/{id}", serving.asset,

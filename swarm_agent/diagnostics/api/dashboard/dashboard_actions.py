@@ -2,18 +2,21 @@
 
 The page has no rights of its own: an action becomes the same command as the API's call for it, with the same checks and the same entry in the audit log. Its preview is the
 leader's dry run of that command. The form carries the version that its plan was made for, so that the leader refuses a plan which is no longer true.
+
+The form also carries an idempotency key, so a repeated confirmation gets the result of the first. A preview has that key in its address, so Back finds it too.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from urllib.parse import parse_qsl, quote
+from urllib.parse import parse_qsl, quote, urlencode
 
 import msgspec
 
 from swarm_agent.access.api.route_classes import require
-from swarm_agent.core.api.backend import Reader
+from swarm_agent.core.api import write_keys
+from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.http.server import HttpError, Request, Response
@@ -29,7 +32,9 @@ from swarm_agent.core.objects.commands import (
 )
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.service_control import ControlServices
+from swarm_agent.core.objects.stored.receipt_records import WriteKey, WriteReceipt
 from swarm_agent.core.objects.stored.records import Node, Service
+from swarm_agent.core.store import Store
 from swarm_agent.diagnostics.api.dashboard.dashboard_previews import ActionCommand, ask_leader, build_preview
 from swarm_agent.diagnostics.api.dashboard.serving import (
     answered_with_a_page,
@@ -46,6 +51,10 @@ _ON_SERVICES = ("restart", "scale", "rollback", "pause", "continue")
 _ON_NODES = {"drain": "drain", "activate": "active"}
 _ON_STACK = "stack-rollback"
 ACTIONS = (*_ON_SERVICES, _ON_STACK, *_ON_NODES, "rebalance")
+_ASK_AGAIN = "Reload this page to ask again. The action takes effect only once."
+_CHECK_FIRST = (
+    "This or an earlier confirmation may have taken effect, so check the state before you try again."
+)
 
 
 @answered_with_a_page
@@ -53,25 +62,75 @@ async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Res
     _check_role(request, request.query.get("do", ""))
     form = _fill_form(backend, request.query)
     command, back = _command(backend, form)
+    store, key = get_unscoped(backend).store, request.query.get("key", "")
+    bound = await write_keys.read_key(backend, request, key)
+    if bound is not None and _has_receipt(store, bound):
+        return await _show_applied(facts, back)
+    if bound is None or _has_expired(store, bound):
+        key = write_keys.make_key(backend)
+        if key and "text/html" in request.header("Accept"):  # only a browser has a history
+            return _redirect(f"plan?{urlencode({**request.query, 'key': key})}")
     plan = await build_preview(backend, request, command, form)
-    values = {"plan": plan, "back": back, "read_only": is_read_only(request)}
+    values = {"plan": plan, "back": back, "key": key, "read_only": is_read_only(request)}
     return headed(await asyncio.to_thread(render, "plan", facts, **values))
 
 
 @answered_with_a_page
-async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     form = dict(parse_qsl((await request.body(_FORM)).decode(errors="replace")))
     _check_role(request, form.get("do", ""))
     command, back = _command(backend, form)
     if isinstance(command, Rebalance | RollBackStack) and not command.fingerprint:
         raise HttpError(400, "the form has no fingerprint: preview the action first")
+    key = form.get("key", "")
     try:
-        await ask_leader(backend, request, command)
+        await ask_leader(backend, request, command, key)
     except SwarmError as err:
-        refused = err.http_status < 500 or err.cause_code == Cause.OUT_OF_SEQUENCE
-        said = "Nothing was changed" if refused else "The outcome is unknown"
-        return await respond_with_error(request, f"{said}: {err}", err.http_status, back)
-    return Response(303, b"", (("Location", f"{PATH}/{back}"),))
+        if err.cause_code == Cause.KEY_REUSED:  # by an earlier version of the same preview
+            return await _show_applied(facts, back)
+        if err.cause_code != Cause.RESPONSE_LOST:
+            return await _show_failure(backend, request, err, back, key)
+    return _redirect(back)
+
+
+def _has_receipt(store: Store, key: WriteKey) -> bool:
+    return store.tables[WriteReceipt].get(key.id) is not None
+
+
+def _has_expired(store: Store, key: WriteKey) -> bool:
+    try:
+        write_keys.check_fresh(store, key)
+    except HttpError:
+        return True
+    return False
+
+
+def _redirect(page: str) -> Response:
+    return Response(303, b"", (("Location", f"{PATH}/{page}"), ("Cache-Control", "no-store")))
+
+
+async def _show_applied(facts: SwarmFacts, back: str) -> Response:
+    return headed(await asyncio.to_thread(render, "applied", facts, back=back))
+
+
+async def _show_failure(backend: Reader, request: Request, err: SwarmError, back: str, key: str) -> Response:
+    is_refusal = err.http_status < 500 or err.cause_code == Cause.OUT_OF_SEQUENCE
+    if is_refusal and await _is_unused(backend, request, key):
+        return await respond_with_error(request, f"Nothing was changed: {err}", err.http_status, back)
+    advice = _ASK_AGAIN if key and not is_refusal else _CHECK_FIRST
+    page = await respond_with_error(request, str(err), err.http_status, back, advice)
+    return msgspec.structs.replace(page, headers=(*page.headers, ("Swarm-Cause", err.cause_code or "none")))
+
+
+async def _is_unused(backend: Reader, request: Request, key: str) -> bool:
+    """Return whether it is certain that no attempt with this key has written anything."""
+    try:
+        bound = await write_keys.read_key(backend, request, key)
+        await backend.read_barrier()
+    except SwarmError:
+        return False
+    store = get_unscoped(backend).store
+    return bound is not None and not _has_receipt(store, bound) and not _has_expired(store, bound)
 
 
 def _check_role(request: Request, do: str) -> None:

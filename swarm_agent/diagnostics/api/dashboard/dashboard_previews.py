@@ -105,9 +105,9 @@ async def build_preview(
     return await _preview_service(backend, request, command, form)
 
 
-async def ask_leader(backend: Reader, request: Request, command: AnyCommand) -> Json:
-    """Return the decoded response to a command. Raises SwarmError if it fails."""
-    response = await at_leader(backend, request, command)
+async def ask_leader(backend: Reader, request: Request, command: AnyCommand, key: str = "") -> Json:
+    """Return the decoded response to a command. ``key``: see ``at_leader``. Raises SwarmError if it fails."""
+    response = await at_leader(backend, request, command, key)
     body: Json = msgspec.json.decode(response.body or b"{}")
     if response.status >= 400:
         error = HttpError(response.status, strip_rpc_prefix(body["message"]))

@@ -212,10 +212,13 @@ def headed(page: bytes, status: int = 200) -> Response:
     return Response(status, page, (("Content-Type", "text/html; charset=utf-8"), *_HEADERS))
 
 
-async def respond_with_error(request: Request, message: str, status: int, back: str = "") -> Response:
+async def respond_with_error(
+    request: Request, message: str, status: int, back: str = "", advice: str = ""
+) -> Response:
     """A page that is only unavailable for now loads itself again."""
     is_temporary = status == 503 and request.method == "GET"
-    values = {"headline": message, "back": back, "access": _find_access(request), "reloads": is_temporary}
+    advice = "This page loads again every few seconds." if is_temporary else advice
+    values = {"headline": message, "back": back, "access": _find_access(request), "advice": advice}
     page = headed(await asyncio.to_thread(render, "error", None, **values), status)
     return replace(page, headers=(*page.headers, ("Refresh", str(RELOAD_S)))) if is_temporary else page
 

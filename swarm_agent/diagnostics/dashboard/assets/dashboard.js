@@ -96,7 +96,7 @@ function listen() {
     lost(true);
     stream.close();
     stream = null;
-    refresh(); // a stream hides its status
+    setTimeout(refresh, AGAIN_MS); // a stream hides its status
     setTimeout(listen, AGAIN_MS);
   };
 }

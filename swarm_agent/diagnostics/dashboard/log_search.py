@@ -19,11 +19,11 @@ class LogSearch(NamedTuple):
     included: tuple[str, ...]
     excluded: tuple[str, ...]
 
-    def matches(self, message: str, task: str = "", node: str = "") -> bool:
-        message, names = message.lower(), (task.lower(), node.lower())
+    def matches(self, text: str, task: str = "", node: str = "") -> bool:
+        text, names = text.lower(), (task.lower(), node.lower())
 
         def occurs(term: str) -> bool:
-            return term in message or term in names
+            return term in text or term in names
 
         return all(map(occurs, self.included)) and not any(map(occurs, self.excluded))
 

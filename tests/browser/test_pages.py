@@ -232,20 +232,23 @@ def test_each_action_by_keyboard(tmp_path: Path) -> None:
         for page, button, action in (
             ("services/web", "Pause update…", "Pause the update of web"),
             ("services/web", "Resume update…", "Resume the update of web"),
+            ("services/web", "Roll back…", "Roll back web"),
             ("services/web", "Restart…", "Restart web"),
             ("services/web", "Scale…", "Scale web"),
-            ("services/web", "Roll back…", "Roll back web"),
             ("nodes?node=host1", "Drain…", "Drain host1"),
+            ("nodes?node=host1", "Activate…", "Activate host1"),
             ("nodes", "Rebalance…", "Rebalance"),
         ):
             before = change(lambda backend: backend.store.index)
             visitor.go(page)
+            if button == "Scale…":
+                visitor.page.get_by_label("Replicas").press("ArrowUp")
             press(button)
             expect(visitor.page.get_by_role("button", name=action, exact=True)).to_be_visible()
             press(action)
             expect(visitor.page).to_have_url(f"{visitor.base}{PAGES}/{page.partition('?')[0]}")
-            if action != "Rebalance":  # there may be nothing to move
-                assert change(lambda backend: backend.store.index) > before, action
+            assert change(lambda backend: backend.store.index) > before, action
+            change(BackendDouble.settle)
         assert not visitor.wrong
 
     see(tmp_path, look, prepare)

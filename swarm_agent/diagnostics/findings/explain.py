@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.admission import held_ingress
-from swarm_agent.core.control.orchestrator import dependencies, global_, job_timeout, jobs
+from swarm_agent.core.control.orchestrator import dependencies, global_, job_timeout, jobs, protection
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import is_backing_off
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
@@ -42,6 +42,7 @@ from swarm_agent.data.findings import managed_volumes, volumes
 from swarm_agent.data.map import claims, task_data
 from swarm_agent.data.placement.volume_affinity import choose_node
 from swarm_agent.diagnostics.findings import autoscaling
+from swarm_agent.stacks.deployments.rollback_hold import UpgradeHold
 from swarm_agent.stacks.deployments.service_state import (
     ServiceState,
     classify_service,
@@ -110,6 +111,7 @@ def standing(
         for node, one in _list_conditions(view, usage, service, tasks)
     ]
     notes += _list_holds(view, tasks, now)
+    notes += _list_awaited_work(view, service, tasks, now)
     notes += _offer_retry(service, state, tasks, now)
     if quarantine is not None:
         rest = max(0, quarantine.until - now) // defaults.SECOND * defaults.SECOND
@@ -119,6 +121,18 @@ def standing(
             f"The leader's log has the traceback of {quarantine.error}",
         )
     return ServiceReport(tuple(notes), tuple(told), state.reason, find_culprit(view, service, state))
+
+
+def _list_awaited_work(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
+    """Name the protected work for which a change of the service, or a drain of its nodes, waits."""
+    holds = (UpgradeHold(),)
+    found = list(protection.list_awaited(view, holds, service, now))
+    if drained := {t.node_id for t in tasks if at_work(t) and draining(view.nodes.get(t.node_id))}:
+        own = protection.list_work(view, holds, service, now)
+        found += (work for work in own if work.task.node_id in drained and not work.is_presumed)
+        found += protection.list_dependent_work(view, holds, service, now)
+    by_service = {work.task.service_id: work for work in found}
+    return [protection.describe_wait(view, work) for work in by_service.values()]
 
 
 def select_findings(

@@ -163,9 +163,10 @@ def test_label_ends_the_wait_of_an_accepted_update(project):
     response = update(
         project, "services", "shop_migrate", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)
     )
-    assert any("so this change waits for it" in text for text in response["Warnings"])
+    assert any("so the change waits for it" in text for text in response["Warnings"])
     project.sleep(3)
     assert is_running(project, first)
+    assert "--label-add" in project.succeed("why shop_migrate").out
     update(project, "services", "shop_migrate", make_interruptible)
     project.sleep(4)
     assert find_container(project, "shop_migrate") != first
@@ -187,10 +188,53 @@ def test_accepted_change_leaves_the_migration_and_its_database_running(project, 
     change(project)
     project.sleep(8)
     assert project.list_containers() == [db, first]
+    if change is drain:
+        assert first.rpartition(".")[2][:12] in project.succeed("why shop_db").out
     project.sleep(RUNS_S)
     assert project.starts.count("shop_migrate") == 1
     assert not is_running(project, first)
     assert is_running(project, db) == (form == "awaited" and change is not drain)
+
+
+def test_migration_begins_after_the_update_of_its_database(project):
+    def release(db_image, image):
+        services = declare(image, "awaited", {"image": db_image, "healthcheck": {"test": "probe"}})
+        services["migrate"]["depends_on"] = {"db": {"condition": "service_healthy"}}
+        project.up(services)
+
+    release("web:1", "slow:2")
+    project.starts.clear()
+    release("web:2", "seed:1")
+    assert project.starts == ["shop_db", "shop_migrate"]
+
+
+@pytest.mark.slow
+def test_automatic_rollback_keeps_the_database_until_its_migration_has_ended(project):
+    project.up({"api": DB})
+    project.write({"api": {"image": "crash:1"}, **declare("slow:1")})
+    project.succeed(f"{DEPLOY} --rollback-on-failure --detach")
+    project.sleep(RUNS_S - 2)
+    assert len(project.list_containers("db") + project.list_containers("migrate")) == 2
+    project.sleep(15)
+    assert project.list_containers() == project.list_containers("api") != []
+
+
+@pytest.mark.slow
+def test_move_of_a_volume_waits_for_the_migration(tmp_path):
+    with open_project(tmp_path, 1, equip=lambda host: host.engine.registry.update(IMAGES)) as project:
+        project.write(declare("slow:1", db={**DB, "volumes": ["data:/data"]}), volumes={"data": {}})
+        project.succeed(f"{DEPLOY} --detach")
+        project.sleep(6)
+        first, db = find_container(project, "shop_migrate"), find_container(project, "shop_db")
+        (idle,) = (
+            name for name, host in project.cluster.hosts.items() if "shop_data" not in host.engine.volumes
+        )
+        project.succeed(f"volume move shop_data {idle} --detach")
+        project.sleep(10)
+        assert project.list_containers() == [db, first]
+        project.sleep(2 * RUNS_S)
+        assert read_state(project, first) == "complete"
+        assert any(one.name.startswith("shop_db") for one in project.cluster[idle].engine.running())
 
 
 def test_rotation_of_a_secret_waits_for_an_init_container(project):

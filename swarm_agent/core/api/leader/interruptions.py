@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
 from swarm_agent.core.control.orchestrator import dependencies, protection
-from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import at_work, draining
 from swarm_agent.core.http.server import Response, json_response
@@ -36,7 +35,7 @@ from swarm_agent.core.objects.commands import (
     RunJob,
 )
 from swarm_agent.core.objects.errors import FailedPrecondition
-from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, options
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.service_control import ControlServices
@@ -74,16 +73,16 @@ class InterruptionGuard:
             if refused := next((one for one in found if not one.can_wait), None):
                 raise FailedPrecondition(_format_refusal(view, refused)).with_cause(Cause.WORK_IN_PROGRESS)
             by_service = {one.work.task.service_id: one for one in found}
-            self._warnings += (_format_warning(view, one) for one in by_service.values())
+            self._warnings += (protection.describe_wait(view, one.work) for one in by_service.values())
             admitted.append(
-                _end_protection(view, group, [one for one in every if self._forces(one.work)], now)
+                _end_protection(view, group, [one.work for one in every if self._forces(one.work)], now)
             )
         return tuple(admitted)
 
     def list_releases(self, view: View, holds: Sequence[TaskHold], now: int) -> tuple[Group, ...]:
         """Return the writes with which a forced command ends the waits of earlier changes."""
         services = _list_declared(view, self._command) if self._is_forced else ()
-        found = [one for service in services for one in _list_awaited(view, holds, service, now)]
+        found = [one for service in services for one in protection.list_awaited(view, holds, service, now)]
         return (_end_protection(view, Group("interruptions", ()), found, now),) if found else ()
 
     def _forces(self, work: ProtectedWork) -> bool:
@@ -112,20 +111,6 @@ def _list_declared(view: View, command: object) -> Iterable[Service]:
     if isinstance(command, RecoverService) and not command.dry_run:
         return filter(None, [view.services.get(command.service)])
     return ()
-
-
-def _list_awaited(
-    view: View, holds: Sequence[TaskHold], service: Service, now: int
-) -> Iterator[Interruption]:
-    """Yield the work that keeps the service from its present spec."""
-    for work in protection.list_work(view, holds, service, now):
-        is_earlier = service.job is not None and work.task.iteration != service.job.iteration
-        if is_earlier or (service.job is None and work.task.revision_id != service.revision_id):
-            yield Interruption(work, can_wait=True)
-    if going(service) and service.update_status is not None:
-        for work in protection.list_dependent_work(view, holds, service, now):
-            if work.task.created_at < service.update_status.started_at:
-                yield Interruption(work, can_wait=True)
 
 
 def _list_interruptions(
@@ -209,9 +194,9 @@ def _is_unconnected(view: View, service: Service) -> bool:
     return not (has_access or is_declared or is_member)
 
 
-def _end_protection(view: View, group: Group, found: list[Interruption], now: int) -> Group:
+def _end_protection(view: View, group: Group, found: list[ProtectedWork], now: int) -> Group:
     """Return the group with ``interrupted_at`` in each service that has such work and stays."""
-    ids = {one.work.task.service_id for one in found}
+    ids = {work.task.service_id for work in found}
     writes: list[Write] = []
     for write in group.writes:
         if isinstance(write, Put) and write.record.id in ids:
@@ -225,30 +210,10 @@ def _end_protection(view: View, group: Group, found: list[Interruption], now: in
     return replace(group, writes=tuple(writes)) if found else group
 
 
-def _describe(view: View, work: ProtectedWork) -> str:
-    task, node = work.task, view.nodes.get(work.task.node_id)
-    host = (node and node.description.hostname) or task.node_id
-    return f"task {task.id[:12]} of {task.service_name} on {host} {work.text}"
-
-
-def _format_docker_way(view: View, work: ProtectedWork) -> str:
-    service = view.services.get(work.task.service_id)
-    if service is not None and service.one_off is not None:
-        return f"docker service rm {work.task.service_name}"
-    return f"docker service update --detach --label-add {INTERRUPTIBLE}=true {work.task.service_name}"
-
-
 def _format_refusal(view: View, found: Interruption) -> str:
     harm = f"and it depends on {found.needed}" if found.needed else "and this change would interrupt it"
     return (
-        f"{_describe(view, found.work)}, {harm}. Wait until that has ended, or force the change: use "
-        "swarmctl with --force, a module with force: true, or first run "
-        + _format_docker_way(view, found.work)
-    )
-
-
-def _format_warning(view: View, found: Interruption) -> str:
-    return (
-        f"{_describe(view, found.work)}, so this change waits for it. To interrupt it, run "
-        f"{_format_docker_way(view, found.work)}"
+        f"{protection.describe_work(view, found.work)}, {harm}. Wait until that has ended, or force the "
+        "change: use swarmctl with --force, a module with force: true, or first run "
+        f"{protection.format_permission(view, found.work)}"
     )

@@ -21,11 +21,12 @@ from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.abandonment import has_started
+from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.control.transaction import Key, Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -70,6 +71,20 @@ def list_dependent_work(
             yield from (work for work in list_work(view, holds, other, now) if not work.is_presumed)
 
 
+def list_awaited(
+    view: View, holds: Sequence[TaskHold], service: Service, now: int
+) -> Iterator[ProtectedWork]:
+    """Yield the work that keeps a service from its present spec."""
+    job, status = service.job, service.update_status
+    for work in list_work(view, holds, service, now):
+        is_current = up_to_date(view, work.task) if job is None else work.task.iteration == job.iteration
+        if not (is_current or work.is_presumed):
+            yield work
+    if status is not None and _is_updating(service):
+        found = list_dependent_work(view, holds, service, now)
+        yield from (work for work in found if work.task.created_at < status.started_at)
+
+
 def must_wait(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
     """Return whether a task has to be left to finish. ``key`` is then reconciled again shortly."""
     work = find_work(tx.view, tx.extensions.task_holds, service, task, tx.now)
@@ -96,6 +111,21 @@ def must_stay(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
     return must_wait(tx, service, task, key) or (task.ready and is_needed(tx, service, key))
 
 
+def describe_start_delay(tx: Transaction, service: Service, task: Task) -> str:
+    """Return why work must not begin yet: an update is about to stop a task that it depends on. Else ""."""
+    chosen = options(service.spec.labels)
+    if not chosen.depends_on or chosen.interruptible or not is_enabled(tx.view):
+        return ""
+    if chosen.pre_start is None and not _runs_once(tx.view, service):
+        return ""
+    for other in filter(None, (named_service(tx.view, service, one.service) for one in chosen.depends_on)):
+        tasks = tx.view.tasks.by("service", other.id)
+        if _is_updating(other) and any(one.ready and not up_to_date(tx.view, one) for one in tasks):
+            tx.wake_by(Key(KeyKind.SLOT, service.id, task.slot_key), tx.now + POLL)
+            return f"waits for the update of service {other.spec.name}"
+    return ""
+
+
 def has_earlier_run(view: View, service: Service) -> bool:
     """Return whether a job's new run waits for a task of an earlier one that is left to finish."""
     if service.job is None:
@@ -104,9 +134,35 @@ def has_earlier_run(view: View, service: Service) -> bool:
     return any(task.iteration != service.job.iteration and has_started(task) for task in tasks)
 
 
+def describe_work(view: View, work: ProtectedWork) -> str:
+    task, node = work.task, view.nodes.get(work.task.node_id)
+    host = (node and node.description.hostname) or task.node_id
+    return f"task {task.id[:12]} of {task.service_name} on {host} {work.text}"
+
+
+def format_permission(view: View, work: ProtectedWork) -> str:
+    """Return the docker command after which the work may be interrupted."""
+    service = view.services.get(work.task.service_id)
+    if service is not None and service.one_off is not None:
+        return f"docker service rm {work.task.service_name}"
+    return f"docker service update --detach --label-add {INTERRUPTIBLE}=true {work.task.service_name}"
+
+
+def describe_wait(view: View, work: ProtectedWork) -> str:
+    return (
+        f"{describe_work(view, work)}, so the change waits for it. To interrupt it, run "
+        f"{format_permission(view, work)}"
+    )
+
+
 def is_enabled(view: View) -> bool:
     """Return whether work is protected. Below the current level, nobody could force a change."""
     return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
+
+
+def _is_updating(service: Service) -> bool:
+    status = service.update_status
+    return status is not None and status.state in ("updating", "rollback_started")
 
 
 def _runs_once(view: View, service: Service) -> bool:

@@ -461,7 +461,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     2. It has no node. The task before it may be running again by the time this one gets a node.
     3. An update is about to replace it, or the task before it is reinstated on its returned node.
     4. Stop-first: another task of its slot is still meant to run.
-    5. A dependency is not met, or a hold delays it, as for the backup before a migration.
+    5. A dependency is not met or is being updated, or a hold delays it, as for the backup before a migration.
     6. Stop-first: a task whose node has returned serves until this one is prepared.
     7. Strict singleton: any task of the service may still run.
     8. Stop-first: a task before it has not stopped. This wait has a deadline, unless data could get two writers.
@@ -488,7 +488,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
 
 def _wait_for_dependencies(p: Transaction, service: Service, task: Task) -> bool:
     """Return whether a task must not start yet. It is rejected if a hold is final."""
-    waits = dependencies.waits(p, service, task)
+    waits = dependencies.waits(p, service, task) or protection.describe_start_delay(p, service, task)
     for hold in p.extensions.task_holds:
         if not waits and (delay := hold.delay_start(p, service, task)):
             if delay.is_final:

@@ -205,7 +205,7 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     operations: tuple[VolumeOperation, ...] = ()  # a replication for each standby, and at most one other
     results: dict[str, VolumeOperation] = {}  # the last finished operation of each kind, except replications
     last_snapshot: int = 0
-    last_backup: VolumeBackup | None = None  # the last successful one
+    last_backup: VolumeBackup | None = None  # the last successful one, which may be of other data
     backup_due: int = 0  # scheduled backups up to this time have been started
     # Tags the backups of the present data. Cleared when other data replaces it.
     history: str = ""
@@ -226,6 +226,19 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     broken_at: int = 0  # since when the owner reports a fault of its pool, or a condition that breaks it
     written_until: int = 0  # no task has written since; 0: one may be writing
     leased_until: int = 0  # the owner is granted no lease after this time; 0: no limit
+    replaced_at: int = 0  # Backups from before this time are of other data than the owner's.
+    was_deleted: bool = False  # The data of ``own_backup`` is gone, so a volume of this name is another one.
+
+    @property
+    def own_backup(self) -> VolumeBackup | None:
+        """The last backup, unless other data has taken the volume's place since."""
+        last = self.last_backup
+        return last if last and last.at >= self.replaced_at else None
+
+    @property
+    def has_only_former_backups(self) -> bool:
+        """Whether the volume has backups, but only of other data."""
+        return self.last_backup is not None and self.own_backup is None
 
     @property
     def operation(self) -> VolumeOperation | None:

@@ -12,13 +12,29 @@ from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.stored.volume_records import BackupHealth, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.control.health import get_failed_load
 
 RECORDED = 20  # deleted backups in an operation's result; the node's log has all
 
 
 def list_protected(health: BackupHealth, policy: BackupPolicy) -> tuple[str, ...]:
-    """Return the id of the last verified backup, unless no schedule would ever verify a newer one."""
-    return (health.verified.id,) if health.verified and policy.verify else ()
+    """Return the ids of the last verified backup and of the last one whose dump was loaded.
+
+    There are none if no schedule would ever verify a newer one.
+    """
+    verified = health.verified.id if health.verified else ""
+    loaded = health.load.backup_id if health.load and health.load.state == "loaded" else ""
+    ids = (verified,) if policy.load is False else (verified, loaded)
+    return tuple(dict.fromkeys(filter(None, ids))) if policy.verify else ()
+
+
+def _is_suspended(member: ManagedVolume) -> bool:
+    """Whether a volume of a backup has damage or a dump that does not load, and so keeps all its backups."""
+    policy = member.operation.backup if member.operation else None
+    if policy is None or member.repository is None:
+        return False
+    health = member.repository.health
+    return bool(health.damage or get_failed_load(health, policy))
 
 
 def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> VolumeStep:
@@ -26,9 +42,13 @@ def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> V
     if operation.kind != "backup":
         return step
     step = replace(step, unscheduled=not operation.automatic, accepts_size=operation.accepts_size)
+    if step.action == "backup" and (volume := view.volumes.get(step.volume)):
+        return replace(step, is_replacement=volume.has_only_former_backups)
     if step.action != "forget" or step.backup is None:
         return step
     members = [v for v in view.volumes.all() if v.operation and v.operation.id == operation.id]
+    if any(map(_is_suspended, members)):  # its good backup is restored with the others of that time
+        return replace(step, backup=replace(step.backup, keep=()))
     healths = (member.repository.health for member in members if member.repository)
     return replace(
         step,

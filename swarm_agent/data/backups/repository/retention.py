@@ -13,6 +13,8 @@ A backup stays if one of these rules keeps it:
 8. Rule 6 keeps it if the backups that fell back to plain files do not count either, because they may be torn.
 9. It is a recipe's last dump, or its last intact one. Later backups may have only the files of a database
    that is down, and no tag marks those.
+10. It is the largest or the newest intact one with more than ten times the latest one's size, or another
+    backup of its group is. So data that is emptied without a report, such as a small volume, can be restored.
 
 The counts mean what restic's ``--keep-*`` options do. restic cannot apply them itself, because it
 knows only the clock of the node.
@@ -30,7 +32,7 @@ from swarm_agent.core.objects.spec.defaults import DAY, SECOND
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.data.backups.repository.restic import ResticRepository, ResticSnapshot
-from swarm_agent.data.backups.repository.shrinking import ACCEPTED, SHRUNK_FROM
+from swarm_agent.data.backups.repository.shrinking import ACCEPTED, REPLACEMENT, SHRUNK_FROM, list_much_larger
 
 log = logging.getLogger(__name__)
 
@@ -43,8 +45,8 @@ _PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y 
 def build_tags(step: VolumeStep) -> dict[str, str]:
     """Return the tags of a new backup that retention and restores depend on."""
     lineage = {"lineage": step.owner.lineage} if step.owner else {}
-    accepted = {ACCEPTED: "true"} if step.accepts_size else {}
-    return _get_scope(step) | lineage | accepted | ({_UNSCHEDULED: "true"} if step.unscheduled else {})
+    flags = {ACCEPTED: step.accepts_size, REPLACEMENT: step.is_replacement, _UNSCHEDULED: step.unscheduled}
+    return _get_scope(step) | lineage | {name: "true" for name, is_set in flags.items() if is_set}
 
 
 def _get_scope(step: VolumeStep) -> dict[str, str]:
@@ -97,7 +99,22 @@ def choose_expired(
     kept |= _select([one for one in intact if _get_group(one) not in torn], policy)
     for series in (backups, intact):
         kept.update([one.id for one in series if "recipe" in one.tags][-1:])
-    return [one for one in backups if one.id not in kept]
+    larger = _list_larger_groups(
+        [one for one in backups if not one.id.startswith(tuple(damaged))], companions
+    )
+    return [one for one in backups if one.id not in kept and _get_group(one) not in larger]
+
+
+def _list_larger_groups(
+    backups: Sequence[ResticSnapshot], companions: Sequence[Sequence[ResticSnapshot]]
+) -> set[str]:
+    """Return the groups that rule 10 keeps. The listings of ``companions`` have other histories too."""
+    own = set(map(_get_group, backups))
+    found: set[str] = set()
+    for listing in (backups, *companions):
+        ids = list_much_larger({one.id: one.tags for one in listing if _get_group(one) in own})
+        found.update(_get_group(one) for one in listing if one.id in ids)
+    return found
 
 
 def _get_group(backup: ResticSnapshot) -> str:

@@ -12,6 +12,11 @@ The result is stored in the backup's tags, so it outlasts leaders, nodes and the
    ``EMPTY`` backup has shrunk. But a new history does not end a series of shrunken backups.
 5. The ``EMPTY`` output of a user's dump command needs no comparison: it is no backup, unless the user has
    accepted a tiny dump, and all dumps since have stayed ``TINY``.
+6. The first backup of data that has replaced other data, as after an empty start, has shrunk if it has less
+   than a tenth of the previous size, whatever that is. Otherwise a restore would silently prefer it.
+
+These rules report a backup, so they spare data that shrinks in ordinary use. ``list_much_larger`` spares
+none, because it only makes retention keep a few more backups.
 """
 
 from __future__ import annotations
@@ -21,6 +26,7 @@ from collections.abc import Mapping
 
 ACCEPTED = "size-accepted"
 SHRUNK_FROM = "shrunk-from"  # the short id and the size of the last backup that had not shrunk
+REPLACEMENT = "replacement"
 STILL_TINY = "tiny-accepted"  # passes the acceptance of a tiny dump on to the next one
 DUMP_SIZE = "dump-size"  # of a recipe's dump, which ``size`` includes
 CACHES = ("redis", "valkey")
@@ -45,6 +51,8 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     is_comparable = _is_dump(previous) == _is_dump(tags) and bool(history or reference)
     if not reference:
         reference, former = last[:8], _read_size(previous)
+    if REPLACEMENT in tags and size * 10 < former:
+        return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
     if any(one.get("recipe") in CACHES for one in (tags, previous)) or (
         former < SMALL and not _is_dump(tags)
     ):
@@ -53,6 +61,22 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     if has_shrunk or (is_comparable and _has_dump_shrunk(tags, earlier, reference)):
         return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
     return tags
+
+
+def list_much_larger(backups: Mapping[str, Tags]) -> set[str]:
+    """Return the largest and the newest of the backups that have more than ten times the latest one's size.
+
+    ``backups``: the tags by id, oldest first. Those before an accepted size do not count, and neither do
+    the swarm's states, whose size nobody can accept.
+    """
+    ids = [id_ for id_, tags in backups.items() if "consistency" in tags]
+    start = max((index for index, id_ in enumerate(ids) if ACCEPTED in backups[id_]), default=0)
+    found: set[str] = set()
+    for key in ("size", DUMP_SIZE):
+        sizes = [(_read_size(backups[id_], key), id_) for id_ in reversed(ids[start:]) if key in backups[id_]]
+        if larger := [(size, id_) for size, id_ in sizes if size > 10 * sizes[0][0]]:
+            found |= {larger[0][1], max(larger, key=lambda one: one[0])[1]}
+    return found
 
 
 def is_tiny_accepted(swarm: str, earlier: Mapping[str, Tags]) -> bool:

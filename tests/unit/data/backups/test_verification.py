@@ -318,6 +318,22 @@ def test_retention_keeps_the_verified_backups_of_the_whole_group():
 
 
 @pytest.mark.parametrize(
+    ("health", "deletes"), [({}, True), ({"damage": "pack"}, False), ({"failed_load": FAILED}, False)]
+)
+def test_doubt_about_one_volume_suspends_retention_for_its_group(world, health, deletes):
+    running = operate("backup", "n1", "forget", backup=POLICY)
+    world.record("a", "n1", operations=running, repository=repository())
+    world.record("b", "n1", operations=running, repository=repository(**health))
+    assert bool(backup_retention.complete_step(world.store, *running, STEP).backup.keep) == deletes
+
+
+@pytest.mark.parametrize(("loads", "ids"), [(None, ("last", "older")), (False, ("last",))])
+def test_loaded_backup_stays_after_a_verification_without_a_load(loads, ids):
+    health = BackupHealth(verified=LAST, load=replace(LOADED, backup_id="older"))
+    assert backup_retention.list_protected(health, replace(POLICY, load=loads)) == ids
+
+
+@pytest.mark.parametrize(
     ("step", "source", "conflicts"), [("fetch", "a", True), ("stop", "a", False), ("fetch", "c", False)]
 )
 def test_retention_and_a_download_exclude_each_other(world, step, source, conflicts):

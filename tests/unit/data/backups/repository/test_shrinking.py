@@ -17,6 +17,7 @@ from tests.lib import local_backups
 MIB = 1024 * 1024
 POLICY = BackupPolicy(repository="/r", secret="s", keep=(("last", 2),), schedule="@daily")
 LIVE = {"consistency": "live"}
+REPLACED = {"history": "empty", shrinking.REPLACEMENT: "true"}
 release = local_backups.release
 
 
@@ -46,6 +47,9 @@ def recipe(name, dump, files=0):
         ((500_000, 10_000, 900, 88, 20), "....."),
         (tuple(100 * MIB // 3**day for day in range(9)), "." * 9),
         ((3 * MIB, (900, {"history": "empty"})), ".."),
+        (((9000, LIVE), (800, LIVE | REPLACED)), ".0"),
+        (((9000, LIVE), (900, LIVE | REPLACED)), ".."),
+        ((3 * MIB, (900, REPLACED), (900, {"history": "empty"})), ".00"),
         ((3 * MIB, (20, {"history": "restored"})), ".0"),
         ((3 * MIB, 400, (400, {"history": "restored"})), ".00"),
         (((90 * MIB, {"consistency": "stop"}), 900), ".."),
@@ -92,6 +96,41 @@ def test_shrunken_backups_suspend_retention_for_their_group():
 def test_shrunken_backups_displace_no_good_one_after_the_recovery():
     backups = store(MIB, MIB, 20, 20, MIB)
     assert choose_expired(backups, POLICY) == [backups[0], backups[2]]
+
+
+def retain(backups, companions=()):
+    """Apply the policy after each backup, and return the days of those that remain."""
+    kept = []
+    for backup in backups:
+        kept.append(backup)
+        expired = choose_expired(kept, POLICY, companions=companions)
+        kept = [one for one in kept if one not in expired]
+    return [one.at // DAY for one in kept]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "kept"),
+    [
+        ([(size, LIVE) for size in (500_000, 500_000, 0, 0, 0)], [1, 3, 4]),
+        ([(size, LIVE) for size in (500_000, 400_000, 0, 0, 0)], [0, 1, 3, 4]),
+        ((500_000, 10_000, 10_000, 10_000), [0, 2, 3]),
+        ([recipe("redis", size) for size in (90 * MIB, 88, 88, 88)], [0, 2, 3]),
+        ([recipe("mysql", size, 90 * MIB) for size in (500_000, 9000, 9000, 9000)], [0, 2, 3]),
+        (((90 * MIB, {"consistency": "stop"}), 900, 900, 900), [0, 2, 3]),
+        ((500_000, 10_000, 900, 900, 900), [0, 1, 3, 4]),
+        ((500_000, 10_000, 10_000, 50_000), [2, 3]),
+        ((500_000, 10_000, (10_000, {shrinking.ACCEPTED: "true"}), 10_000), [2, 3]),
+    ],
+)
+def test_larger_backup_stays_although_no_shrinking_is_reported(sizes, kept):
+    backups = store(*sizes)
+    assert not any(one.describe().shrunk_from for one in backups)
+    assert retain(backups) == kept
+
+
+def test_larger_backup_stays_with_its_group():
+    emptied = store(*[(size, LIVE) for size in (500_000, 0, 0, 0)])
+    assert retain(store(*[MIB] * 4), [emptied]) == [0, 2, 3]
 
 
 def test_group_with_a_shrunken_backup_is_restored_only_by_id():

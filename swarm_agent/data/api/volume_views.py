@@ -497,7 +497,7 @@ def _add_record(
             for c in volume.copies
         ),
         backup=_show_backup_policy(store, volume.id),
-        last_backup=show_backup(volume.last_backup) if volume.last_backup else None,
+        last_backup=show_backup(volume.own_backup) if volume.own_backup else None,
         backup_health=show_health(verification.get_health(volume, backup), backup) if backup else None,
         operation=_show_operation(store, volume.operation, live.progress.get(volume.id))
         if volume.operation

@@ -6,7 +6,8 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 2. Its group has a standby that is not lost too, and no newer backups: it fails over. A failover that fails is
    retried, and never gives way to an older backup.
 3. It has a backup, but a standby has newer snapshots of all volumes of that backup: they are restored there.
-4. Another node may have a newer copy than the last backup: the user has to choose.
+4. Another node may have a newer copy than the last backup, or that backup is of other data or has writes that
+   a restore has undone: the user has to choose.
 5. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
 6. It is an obstacle. So are a host path that a task writes to, and a global service's only copy of a volume.
 
@@ -31,6 +32,7 @@ from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.data.backups.control import replacements
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import data, losses, project_files
 from swarm_agent.data.departures.data import NeededVolume, join_names
@@ -257,6 +259,12 @@ class _LostNode(LeavingDraft):
             if newer := self._describe_newer_copy(volume):
                 text = f"volume {volume.id} of {self._host}: {newer}; to continue from the backup, {restore}"
                 raise _Refusal("newer-copy", text)
+            if origin := replacements.describe_origin(volume, volume.last_backup):
+                text = (
+                    f"the last backup of volume {volume.id} of {self._host} {origin}. To continue from it "
+                    f"nevertheless, {restore}. For the others, see swarmctl volume backups {volume.id}"
+                )
+                raise _Refusal("no-copy", text)
             if volume.last_backup:
                 backup_choice.check_default(volume.id, volume.last_backup)
         if not members[1:]:

@@ -332,10 +332,10 @@ def _check_load(
 
 
 def _check_size(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
-    if volume.last_backup and volume.last_backup.shrunk_from:
-        sizes = backup_choice.describe_shrinking(volume.last_backup)
+    if volume.own_backup and volume.own_backup.shrunk_from:
+        sizes = backup_choice.describe_shrinking(volume.own_backup)
         yield "VOLUME_BACKUP_SHRUNK", f'the last backup of volume "{volume.id}" may be incomplete: {sizes}'
-    copy = volume.last_backup.instant if volume.last_backup else None
+    copy = volume.own_backup.instant if volume.own_backup else None
     if copy and copy.is_skipped:
         text = f'the last backup of volume "{volume.id}" read its files while in use: {copy.reason}'
         yield "VOLUME_BACKUP_OVER_LIMIT", text
@@ -373,10 +373,11 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
         other = backup_choice.describe(known.other_writer)
         yield "BACKUP_SECOND_WRITER", f'another swarm has stored volume "{volume.id}", as backup {other}'
     if first_backups.is_missing(volume, backup):
-        yield "VOLUME_BACKUP_MISSING", f'volume "{volume.id}" has no backup in its repository yet'
+        what = "of its present data" if volume.has_only_former_backups else "in its repository"
+        yield "VOLUME_BACKUP_MISSING", f'volume "{volume.id}" has no backup {what} yet'
     is_suspended = backup_schedule.is_suspended(view, volume.id, backup, now)
     if not is_suspended and backup_schedule.is_overdue(volume, backup, now):
-        last = volume.last_backup
+        last = volume.own_backup
         state = (
             f"the latest is {duration_text((now - last.at) // MINUTE * MINUTE)} old"
             if last

@@ -37,7 +37,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
-from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.control import backups, replacements
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners, returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
@@ -238,7 +238,13 @@ def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
     hosts = " or ".join(dict.fromkeys(managed.get_hostname(view, node_id) for node_id in places))
     last = volume.last_backup
     backup = f"the last backup, of {_format_time(last.at)}" if last else "any backup"
+    backup += _note_origin(volume)
     return f"the copy on {hosts}{since} may be newer than {backup}: {'; '.join(remedies)}"
+
+
+def _note_origin(volume: ManagedVolume) -> str:
+    origin = replacements.describe_origin(volume, volume.last_backup)
+    return origin and f" (that backup {origin})"
 
 
 def format_backup_restore(view: View, volume: ManagedVolume) -> str:
@@ -395,7 +401,7 @@ def _list_restores(view: View, volume: ManagedVolume) -> list[str]:
         others = ((one.id, describe_newer_copy(view, one)) for one in _list_group(view, volume)[1:])
         newer = [f"it is backed up together with {name}, of which {text}" for name, text in others if text]
     # The record of a restored swarm can be older than the repository.
-    wish = "to continue from the last backup" if volume.last_backup else UNKNOWN_BACKUP
+    wish = f"to continue from the last backup{_note_origin(volume)}" if volume.last_backup else UNKNOWN_BACKUP
     older = (
         _format_copy_restore(view, volume, copy) for copy in copies if not _may_be_newer(view, volume, copy)
     )

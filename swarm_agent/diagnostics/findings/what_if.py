@@ -367,8 +367,8 @@ def _add_recovery(
         writes = f'the last {seconds} s of writes to volume "{volume.id}"'
         text = f"{writes} would be lost with {stranded.node}; {then}" + (misfit and f", but {misfit}")
         stranded = msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
-    if volume.last_backup is not None:
-        seconds = max(0, round((now - volume.last_backup.at) / SECOND))
+    if volume.own_backup is not None:
+        seconds = max(0, round((now - volume.own_backup.at) / SECOND))
         text = f"{stranded.text}; its last backup is {seconds} s old, {_describe_proof(store, volume, now)}"
         return msgspec.structs.replace(stranded, text=text)
     if managed.find_backup(store, volume.id):

@@ -109,7 +109,7 @@ def count_conditions(store: Store) -> dict[str, int]:
 def collect_backups(store: Store) -> list[Family]:
     # A record that precedes its volume would look like data that was never backed up.
     volumes = [v for v in store.volumes.all() if v.epoch or v.lookup is None]
-    last = {v.id: v.last_backup for v in volumes if managed.find_backup(store, v.id)}
+    last = {v.id: v.own_backup for v in volumes if managed.find_backup(store, v.id)}
     times = {name: backup.at // 10**9 if backup else 0 for name, backup in last.items()}
     sizes = {name: backup.size for name, backup in last.items() if backup}
     verified = {

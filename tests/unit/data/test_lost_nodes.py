@@ -198,6 +198,14 @@ def test_joint_backups_must_be_from_one_time(world, at, ids):
     assert list_obstacles(plan) == ([] if ids else ["no-copy"] * 2)
 
 
+@pytest.mark.parametrize("fields", [{"replaced_at": NEW}, {"gaps": ((OLD, NEW),)}])
+def test_backup_of_rejected_data_is_not_restored(world, fields):
+    world.place("db", "a", "n1", BACKUP)
+    world.record("a", "n1", **fields, **BACKED_UP)
+    plan = world.plan(LOST)
+    assert (list_obstacles(plan), list_transfers(plan)) == (["no-copy"], [])
+
+
 def test_shrunken_backup_is_not_restored(world):
     world.place("db", "a", "n1", BACKUP)
     world.record(

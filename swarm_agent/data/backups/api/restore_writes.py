@@ -85,6 +85,7 @@ async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanVi
             *plans.list_warnings(store, names, force=command.force, is_copy=bool(command.copy)),
             *plans.list_fallbacks(found),
             *plans.list_migrations(store, found),
+            *plans.list_other_data(store, {n: one for n, one in found.items() if sources[n].backup_of == n}),
         ],
         backup_problem=own if isinstance(own, RestoreRemark) else None,
         split=plans.find_split(store, changed),

@@ -4,7 +4,8 @@ For each volume with backup labels, the first rule that applies decides:
 
 1. The volume has no data yet, and no task is about to create it: nothing is needed.
 2. The volume is busy: the task waits.
-3. A backup that began after the run's first task was created is complete: nothing more is needed.
+3. A backup of its present data that began after the run's first task was created is complete: nothing more
+   is needed.
 4. A backup that began after this task was created has failed: the task is rejected.
 5. The volume is dumped, and its database is starting: the task waits.
 6. A backup is due, which ``operations.policies`` begins. Retention treats it like one on request.
@@ -112,7 +113,8 @@ def _judge_volume(view: View, name: str, since: int, created: int) -> BackupGate
         return waiting if _list_writing(view, name) else BackupGate()
     if data_map.is_busy(volume):
         return waiting
-    last, stored = volume.results.get("backup"), volume.last_backup
+    last, stored = volume.results.get("backup"), volume.own_backup
+    since, created = max(since, volume.replaced_at), max(created, volume.replaced_at)
     if last and last.started_at >= since and (not last.error or (stored and stored.at >= since)):
         return BackupGate()
     if last and last.started_at >= created:

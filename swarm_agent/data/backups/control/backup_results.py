@@ -43,7 +43,7 @@ def _describe_faults(volume: ManagedVolume | None, policy: BackupPolicy | None) 
 
 
 def describe_result(volume: ManagedVolume | None, policy: BackupPolicy | None, now: int) -> BackupResult:
-    attempt, stored = (volume.results.get("backup"), volume.last_backup) if volume else (None, None)
+    attempt, stored = (volume.results.get("backup"), volume.own_backup) if volume else (None, None)
     size = f"({stored.id}, {format_bytes(stored.size)})" if stored else ""
     if attempt is not None and attempt.error:
         rest = "no backup is recorded"

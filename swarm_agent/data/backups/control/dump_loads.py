@@ -88,7 +88,7 @@ def plan_automatic(view: View, volume: ManagedVolume, health: BackupHealth) -> D
 
 def find_due_time(view: View, volume: ManagedVolume, health: BackupHealth, now: int) -> int:
     """Return when a verification is due for the sake of its load; 0: only by its schedule."""
-    found, backup, last = _find_automatic(view, volume), volume.last_backup, health.load
+    found, backup, last = _find_automatic(view, volume), volume.own_backup, health.load
     if found is None or backup is None or health.damage:
         return 0
     user, policy = found

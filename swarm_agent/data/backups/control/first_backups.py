@@ -2,7 +2,7 @@
 
 1. Without a schedule, backups run only on request.
 2. A volume qualifies if it is new. If its backups do not stop the task, it also qualifies when its service
-   gets backup labels, or another repository.
+   gets backup labels or another repository, and when other data takes its place.
 3. It waits while its repository may have the backups of earlier data.
 4. It waits until its task has been running for ``STEADY``, or its job has ended, and its stack is not being
    deployed.
@@ -36,9 +36,9 @@ def is_new(view: View, volume: ManagedVolume, now: int) -> bool:
 
 
 def lacks_backup(volume: ManagedVolume, policy: BackupPolicy) -> bool:
-    """Whether the volume has a schedule, but no backup in its present repository."""
+    """Whether the volume has a schedule, but no backup of its present data in its present repository."""
     has_moved = volume.repository is not None and volume.repository.location != policy.repository
-    return bool(policy.schedule) and (volume.last_backup is None or has_moved)
+    return bool(policy.schedule) and (volume.own_backup is None or has_moved)
 
 
 def is_planned(volume: ManagedVolume, policy: BackupPolicy) -> bool:

@@ -74,7 +74,7 @@ def is_overdue(volume: ManagedVolume, policy: BackupPolicy, now: int) -> bool:
     """Whether a scheduled backup has not succeeded within its timeout."""
     if not policy.schedule:
         return False
-    since = volume.last_backup.at if volume.last_backup else volume.created_at
+    since = volume.own_backup.at if volume.own_backup else max(volume.created_at, volume.replaced_at)
     if not get_error(volume):
         since = max(since, volume.backup_due)  # the schedule may be newer than the last backup
     return now > find_scheduled_time(policy, since) + policy.timeout

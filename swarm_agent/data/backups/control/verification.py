@@ -136,10 +136,13 @@ def apply_report(volume: ManagedVolume, node_id: str, report: VolumeReport, now:
         return _finish(volume, operation, error, now, is_decided=bool(report.damage))
     known, policy = volume.repository, operation.backup
     if policy is not None and (known is None or known.location == policy.repository):
-        health = get_health(volume, policy)
+        health = before = get_health(volume, policy)
         if operation.backup_id == LATEST:  # whatever time a wrong clock gave the previous one
             health = replace(health, verified=None)
-        volume = _set_health(volume, policy, backup_health.record_verified(health, report.backups[0], now))
+        health = backup_health.record_verified(health, report.backups[0], now)
+        if report.backups[0].at < volume.replaced_at:  # it shows nothing about the present data
+            health = replace(before, damaged_backups=health.damaged_backups)
+        volume = _set_health(volume, policy, health)
         volume = backups.record_check(volume, report, operation.started_at)
     read = report.backups[0].id
     return _finish(volume, operation, "", now, is_decided=True, backup_id=read, load=report.load)
@@ -158,6 +161,7 @@ def _finish(
     """``is_decided``: it is not repeated before the next interval. ``load``: what the node has reported."""
     known, policy = volume.repository, operation.backup
     is_own = policy and (known.location == policy.repository if known else volume.last_backup)
+    is_own = is_own and not volume.has_only_former_backups
     if policy and is_own and operation.backup_id == LATEST:
         health = backup_health.record_attempt(get_health(volume, policy), "" if is_decided else error, now)
         volume = _set_health(volume, policy, health)
@@ -226,7 +230,7 @@ def start_if_due(tx: Transaction, volume: ManagedVolume, id_: str, is_due: Calla
     if not managed.is_ready(owner) or "restic" not in owner.description.volume_tools:
         return
     health = get_health(volume, policy)
-    at = backup_health.find_due_time(health, policy, volume.last_backup, volume.created_at)
+    at = backup_health.find_due_time(health, policy, volume.own_backup, volume.created_at)
     at = min(at, dump_loads.find_due_time(view, volume, health, tx.now) or at)
     if not at or not is_due(at):
         return
@@ -271,6 +275,8 @@ def apply_backup_report(
     policy, step = operation.backup, operation.steps[0]
     if policy is None or operation.kind != "backup":
         return volume, operation
+    if report.backups and step == "backup":  # a wrong clock may have dated the data after its backup
+        volume = replace(volume, replaced_at=min(volume.replaced_at, operation.started_at))
     health = before = get_health(volume, policy)
     if step == "repair":  # if it has failed, the new backup may still be of use
         health = replace(health, repaired_at=now, error=report.error)

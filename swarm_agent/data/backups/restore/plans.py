@@ -18,7 +18,8 @@ Any restore warns:
 8. of an anonymous cache inside a restored volume, if it is forced. Otherwise ``outside_data`` refuses it;
 9. of a backup whose usual method was impossible;
 10. that it splits a group, if available volumes stay on another node, or do not return to their kept copies;
-11. of each migration that it would undo.
+11. of each migration that it would undo;
+12. of a backup that is of other data than the volume's, or has writes that an earlier restore has undone.
 """
 
 from __future__ import annotations
@@ -34,9 +35,10 @@ from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
+from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import coverage, migrations, outside_data
+from swarm_agent.data.backups.control import coverage, migrations, outside_data, replacements
 from swarm_agent.data.backups.control.coverage import DataStore
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import data_map, managed, other_copies
@@ -55,7 +57,7 @@ class RestoreRemark(msgspec.Struct, frozen=True, rename="pascal"):
     """A warning or refusal. ``Advice`` has commands of swarmctl; other clients choose theirs by ``Code``.
 
     ``Code``: healthy, healthy-companion, newer-copy, anonymous-volume, no-backup, no-default, uncovered,
-    fallback, migration, split, excluded or read-only. ``Name``: of the volume or path.
+    fallback, migration, other-data, split, excluded or read-only. ``Name``: of the volume or path.
     """
 
     code: str
@@ -101,10 +103,25 @@ def describe_present(view: View, name: str) -> ReplacedData:
     elif is_path_volume(name):  # no engine reports it
         is_lost = is_node_lost
     else:
-        is_lost = all(
-            lost_node(view.nodes.get(one)) for one in data_map.locate(view, name, PlaceEvidence.REPORT)
-        )
+        is_lost = not _list_possible_holders(view, name)
     return ReplacedData("lost" if is_lost else "healthy", ", ".join(sorted(places.values())), is_node_lost)
+
+
+def _list_possible_holders(view: View, name: str) -> list[Node]:
+    """Return the reachable nodes that may have the data of a volume without a record.
+
+    A copy that the tasks have left is not their data, and neither is an empty one that they have never used.
+    """
+    used = data_map.locate(view, name)
+    previous = (copy for claim in view.volume_claims.by("volume", name) for copy in claim.previous)
+    left = {copy.node_id for copy in previous if not copy.untracked}
+    holders = filter(None, map(view.nodes.get, data_map.locate(view, name, PlaceEvidence.REPORT)))
+    return [
+        node
+        for node in holders
+        if not lost_node(node)
+        and (node.id in used or not (node.id in left or name in node.description.empty_volumes))
+    ]
 
 
 def _get_lookup(view: View, name: str) -> str:
@@ -125,7 +142,7 @@ def select_volumes(view: View, stack: str, scope: str) -> RestoreSelection:
     names = _list_covered(chosen)
     warnings = [_note_excluded(one, present[one.volume], users[one]) for one in lost if one.is_excluded]
     if lost and not only_lost:
-        warnings += [_note_healthy(name, present[name]) for name in healthy]
+        warnings += [_note_healthy(view, name, present[name]) for name in healthy]
     return RestoreSelection(
         volumes=names,
         only_lost=only_lost,
@@ -184,9 +201,20 @@ def _note_excluded(store: DataStore, present: ReplacedData, service: str) -> Res
     )
 
 
-def _note_healthy(name: str, present: ReplacedData) -> RestoreRemark:
-    text = f"{name} is healthy on {present.host}, and the restore undoes its later writes"
-    return RestoreRemark("healthy", name, text)
+def _note_healthy(view: View, name: str, present: ReplacedData) -> RestoreRemark:
+    state = _describe_doubt(view, name, present) or f"{name} is healthy on {present.host}"
+    return RestoreRemark("healthy", name, f"{state}, and the restore undoes its later writes")
+
+
+def _describe_doubt(view: View, name: str, present: ReplacedData) -> str:
+    """Return why a volume does not count as lost although none of its nodes is ready; "" if one is."""
+    nodes = [view.nodes.get(one) for one in data_map.locate(view, name)]
+    if any(map(managed.is_ready, nodes)):
+        return ""
+    if not all(map(lost_node, nodes)):
+        return f"{name} is on {present.host}, which is not connected but does not count as down yet"
+    others = ", ".join(node.description.hostname for node in _list_possible_holders(view, name))
+    return f"{name} was on {present.host}, which is down, but the volume on {others} may be its data"
 
 
 def find_refusal(view: View, names: Sequence[str], *, despite_kept: bool) -> RestoreRemark | None:
@@ -196,7 +224,8 @@ def find_refusal(view: View, names: Sequence[str], *, despite_kept: bool) -> Res
     """
     name, healthy = names[0], [one for one in names if describe_present(view, one).state == "healthy"]
     if name in healthy:
-        return RestoreRemark("healthy", name, f"the data of {name} is available again")
+        doubt = _describe_doubt(view, name, describe_present(view, name))
+        return RestoreRemark("healthy", name, doubt or f"the data of {name} is available again")
     for volume in filter(None, map(view.volumes.get, names)):
         if (newer := _describe_newer(view, volume.id)) and not (
             despite_kept and _has_only_kept(view, volume)
@@ -240,7 +269,7 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
             text = f"{name}: the restore takes the backup, although {finding}"
             yield RestoreRemark("newer-copy", name, text, remedies)
         if present[name].state == "healthy" and (force or is_mixed):
-            yield _note_healthy(name, present[name])
+            yield _note_healthy(view, name, present[name])
         volume = view.volumes.get(name)
         endangered = outside_data.list_endangered(view, volume) if volume and force else []
         for place in (one for one in endangered if outside_data.allows_force(one)):
@@ -266,6 +295,19 @@ def list_migrations(
     for name, backup in chosen.items():
         for job in migrations.list_later(view, name, backup.at) if isinstance(backup, VolumeBackup) else ():
             yield RestoreRemark("migration", name, f"{name}: the restore undoes migration {job}")
+
+
+def list_other_data(
+    view: View, chosen: Mapping[str, VolumeBackup | RestoreRemark]
+) -> Iterator[RestoreRemark]:
+    """Apply rule 12 to backups from the volumes' own repositories."""
+    for name, backup in chosen.items():
+        volume = view.volumes.get(name)
+        if volume is None or not isinstance(backup, VolumeBackup):
+            continue
+        if origin := replacements.describe_origin(volume, backup):
+            remedy = f"for others, see swarmctl volume backups {name}"
+            yield RestoreRemark("other-data", name, f"{name}: backup {backup.id} {origin}", remedy)
 
 
 def find_split(view: View, begun: Sequence[ManagedVolume]) -> RestoreRemark | None:

@@ -156,6 +156,6 @@ def _describe(store: Store, name: str, nodes: list[Node]) -> OwnVolumeView:
     return OwnVolumeView(
         name=name,
         nodes=sorted(node.description.hostname for node in nodes),
-        last_backup=time_text(volume.last_backup.at) if volume and volume.last_backup else "",
+        last_backup=time_text(volume.own_backup.at) if volume and volume.own_backup else "",
         obstacle=obstacle,
     )

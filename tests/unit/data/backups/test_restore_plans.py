@@ -97,6 +97,21 @@ def test_data_is_lost_if_it_is_deleted_or_its_node_is_down(shop, has_record):
     assert plans.describe_present(shop.view, "data").state == ("lost" if has_record else "healthy")
 
 
+def test_volume_is_not_called_healthy_while_its_node_is_unreachable(shop):
+    def warn():
+        return [one.message for one in plans.list_warnings(shop.view, ["data"], force=True, is_copy=False)]
+
+    node = shop.view.nodes.get("n1")
+    shop.view.put(replace(node, status=replace(node.status, state=NodeState.DISCONNECTED)))
+    assert warn()[0].startswith("data is on n1, which is not connected")
+    shop.lose()
+    shop.report("n3", "data")
+    assert warn()[0].startswith("data was on n1, which is down, but the volume on n3 may be its data")
+    (claim,) = shop.view.volume_claims.by("volume", "data")
+    shop.view.put(replace(claim, previous=(replace(claim.current, node_id="n3", hostname="n3"),)))
+    assert (warn(), plans.describe_present(shop.view, "data")) == ([], ("lost", "n1", True))
+
+
 @pytest.mark.parametrize(("lookup", "state"), [("found", "lost"), ("unmounted", "lost"), ("late", "healthy")])
 def test_empty_volume_that_waits_for_its_backups_is_lost(shop, lookup, state):
     shop.record(lookup=BackupLookup(location="/r", state=lookup))

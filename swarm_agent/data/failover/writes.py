@@ -148,8 +148,12 @@ def is_replication_urgent(view: View, unit: Sequence[ManagedVolume], standby: Vo
 
 
 def delays_shutdown(view: View, volume: ManagedVolume) -> bool:
-    """Return whether the owner's host should wait for a last snapshot before it turns off."""
+    """Return whether the owner's host should wait for a last snapshot before it turns off.
+
+    That is so until the shutdown is known here, because a host without tasks waits for nothing else.
+    """
     if not volume.replicated or volume.lost_at or not owners.can_send(view, volume):
         return False
-    unit = managed.list_unit(view, volume)
-    return any(needs_last_snapshot(view, unit, standby) for standby in managed.list_promotable(view, volume))
+    unit, is_known = managed.list_unit(view, volume), owners.find_shutdown(view, volume)
+    standbys = managed.list_promotable(view, volume)
+    return any(not is_known or needs_last_snapshot(view, unit, standby) for standby in standbys)

@@ -86,6 +86,19 @@ def test_clean_shutdown_fails_over_at_once_without_loss():
     play(story)
 
 
+def test_shutdown_without_tasks_waits_for_a_last_snapshot_too():
+    async def story(world, owner, standby, _third):
+        for name in ("db", "web"):
+            await world.cluster.scale(name, 0)
+        await asyncio.sleep(25)
+        await owner.shut_down()
+        await asyncio.sleep(10)
+        assert (world.record.hostname, world.record.results["failover"].loss) == (standby.name, 0)
+        assert [copy.reason for copy in world.record.copies if copy.name] == ["moved"]
+
+    play(story)
+
+
 @slow
 @pytest.mark.parametrize("case", ["all reboot", "third is down", "standby is down", "on-drain"])
 def test_rebooted_owner_keeps_its_data_if_no_standby_may_take_over(case):

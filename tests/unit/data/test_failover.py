@@ -348,6 +348,7 @@ def test_last_snapshot_is_tried_once_after_the_writers_have_ended(group, type_):
         is_urgent = writes.is_replication_urgent(group.store, group.unit, group.volume.standbys[0])
         return is_urgent, group.ask(writes.delays_shutdown)
 
+    waits = type_ != SHUTTING_DOWN  # a later shutdown gets a last snapshot of its own
     group.impair(type_)
     group.record(5)
     assert check() == (False, True)
@@ -356,15 +357,16 @@ def test_last_snapshot_is_tried_once_after_the_writers_have_ended(group, type_):
     group.replicate(0, error="failed", attempted_at=at(6))
     assert check() == (True, True)
     group.replicate(0, error="failed", attempted_at=at(7) + 1)
-    assert check() == (False, False)
+    assert check() == (False, waits)
     group.replicate(8)
-    assert (check(), group.loss()) == ((False, False), 0)
+    assert (check(), group.loss()) == ((False, waits), 0)
 
 
 def test_idle_volume_gets_a_last_snapshot_too(group):
     group.set_task()
     group.record(1)
     group.replicate(2)
+    assert group.ask(writes.delays_shutdown)
     group.impair(SHUTTING_DOWN)
     assert group.ask(writes.delays_shutdown)
     assert not group.verdict.is_immediate

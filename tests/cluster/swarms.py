@@ -69,6 +69,8 @@ def restored(lab):
         if host.agent is None:
             host.start_agent()
     wait_until_ready(lab)
+    for service_id in list_ids("service") - before["service"]:  # a failed test may leave a job running
+        manager.call_api("DELETE", f"/services/{service_id}?force=1")
     for kind in KINDS:
         if created := list_ids(kind) - before[kind]:
             manager.swarm(kind, "rm", *created)

@@ -323,3 +323,23 @@ def test_evening_out(lab: Lab) -> None:
     swarmctl(lab[2], "rebalance", "even", "--apply", "--parallel", "2")
     until(lambda: sorted(Counter(hosts(lab, "even")).values()) == [2, 2, 2], "an even spread", 60)
     lab[1].swarm("service", "rm", "even")
+
+
+def test_docker_cli_ends_a_migration_only_with_the_label(lab: Lab) -> None:
+    def list_states() -> list[str]:
+        return lab[1].swarm("service", "ps", "--format={{.ID}} {{.DesiredState}}", "schema").splitlines()
+
+    job = ("--mode=replicated-job", "--env=VERSION=1", "--stop-grace-period=1s")
+    lab[1].swarm(*CREATE, "-d", "--name=schema", *job, SHELL, *LONG)
+    until(lambda: "Running" in lab[1].swarm("service", "ps", "schema"), "the migration to run", 60)
+    first = list_states()
+    with pytest.raises(AssertionError, match="FailedPrecondition"):
+        lab[1].swarm("service", "rm", "schema")
+    for change in ("--label-add=swarm-agent.interruptible=true", "--label-rm=swarm-agent.interruptible"):
+        lab[1].swarm("service", "update", "-d", change, "schema")
+        assert lab[1].get("/services/schema")["JobStatus"]["JobIteration"].get("Index", 0) == 0
+    lab[1].swarm("service", "update", "-d", "--env-add=VERSION=2", "schema")
+    assert list_states() == first
+    lab[1].swarm("service", "update", "-d", "--label-add=swarm-agent.interruptible=true", "schema")
+    until(lambda: set(list_states()) - set(first), "the next run", 60)
+    lab[1].swarm("service", "rm", "schema")

@@ -283,7 +283,8 @@ class FaultLab:
 
     def remove_services(self):
         for service in self.get("/services"):
-            wait_until(lambda path=f"/services/{service['ID']}": [self.call("DELETE", path)], "the removal")
+            target = f"/services/{service['ID']}?force=1"
+            wait_until(lambda path=target: [self.call("DELETE", path)], "the removal")
 
         def is_empty():
             return not any(self.run(number, "docker -H unix:///run/docker.sock ps -aq") for number in KINDS)

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.scheduler.feasibility import demand_of, preferences_of
-from swarm_agent.core.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.store import View
-from swarm_agent.data.placement.host_paths import ignore_absent
+from swarm_agent.data.map import data_map
+from swarm_agent.data.placement import fit
 
 
 class PlannedUsage:
@@ -33,27 +32,17 @@ class PlannedUsage:
             old, new = self._journal.pop()
             self._usage.book_change(new, old)
 
-    def place(self, slots: Iterable[tuple[Service, int]], node: Node) -> str:
+    def place(self, slots: Sequence[tuple[Service, int]], node: Node) -> str:
         """Book a task for each slot on the node, or for none. Return why one does not fit, or ""."""
-        kept = len(self._journal)
+        view, usage, kept = self._view, self._usage, len(self._journal)
+        leaving = (usage.nodes[one.id] for one in usage.rows.values() if one.departure)
+        moving = {service_id for use in leaving for service_id in use.by_service}
+        moving.update(service.id for service, _ in slots)
         for service, slot in slots:
-            if misfit := self._find_misfit(service, node):
+            user = data_map.resolve_slot(service, slot)
+            if misfit := fit.describe_move_refusal(view, usage, [user], node, moving):
                 self.revert(kept)
-                return f"{service.spec.name}.{slot} cannot run on {node.description.hostname}: {misfit}"
+                return misfit
             task = slot_volumes.sketch_task(service, slot)
             self.book(None, replace(task, id=f"planned-{len(self._journal)}", node_id=node.id))
-        return ""
-
-    def _find_misfit(self, service: Service, node: Node) -> str:
-        view, usage = self._view, self._usage
-        revision = view.revisions.get(service.revision_id)
-        if revision is None:
-            return ""
-        requirements = demand_of(revision, view)
-        # Its volumes, and the services that it must be with, are about to change nodes too.
-        preferences = preferences_of(revision, service, view, usage)._replace(held=(), with_hard=())
-        preferences = ignore_absent(preferences)
-        if code := refusal_of(usage, requirements, preferences, node):
-            (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
-            return reason.best or reason.text
         return ""

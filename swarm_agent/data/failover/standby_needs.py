@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, static_refusal
+from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, VolumePolicy
@@ -21,7 +21,7 @@ from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.volume_index import make_group_key
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.placement.host_paths import build_filter
+from swarm_agent.data.placement import fit
 
 MANAGERS = 3
 MISSING_HOSTS = Conflict("missing", "hosts", "for standbys")
@@ -56,15 +56,8 @@ def list_groups(view: View, services: Iterable[Service]) -> list[ProtectedGroup]
 
 def list_suitable(view: View, services: Iterable[Service], nodes: Iterable[Node]) -> list[Node]:
     """Return the nodes that meet the lasting requirements of all these services."""
-    found = list(nodes)
-    for service in services:
-        if (revision := view.revisions.get(service.revision_id)) is None:
-            continue
-        demand, paths = demand_of(revision, view), build_filter(view, service, revision)
-        found = [node for node in found if not static_refusal(demand, node)]
-        if paths is not None and paths.nodes and not paths.is_checking:
-            found = [node for node in found if node.id in paths.nodes]
-    return found
+    users = [data_map.resolve_slot(service, 1) for service in services]
+    return [node for node in nodes if not fit.describe_move_refusal(view, None, users, node)]
 
 
 def has_pool(node: Node) -> bool:

@@ -337,10 +337,9 @@ def describe_misfit(view: View, volume: ManagedVolume, standby: VolumeStandby) -
     """Return what a standby is known to lack for the tasks of the volume's group, or ""."""
     if (node := view.nodes.get(standby.node_id)) is None:
         return ""
-    misfit = standby_ranking.find_group_misfit(view, None, volume.id, node)
-    if misfit and misfit.kind > MisfitKind.UNCHECKED:
-        return misfit.text
-    return fit.describe_lack_of_room(view, standby_ranking.list_group_writers(view, volume.id), node)
+    usage = fit.compute_usage(view, node.id) if takes_tasks(node) else None  # maintenance is no lack
+    misfit = standby_ranking.find_group_misfit(view, usage, volume.id, node)
+    return misfit.text if misfit and misfit.kind > MisfitKind.UNCHECKED else ""
 
 
 def _format_standbys(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int) -> str:

@@ -1,6 +1,6 @@
 """Decides whether the tasks of a group of volumes can all run on a node, and if not, why. Pure.
 
-Moves, failovers, the choice of standbys and all messages about them read ``find_misfit``:
+Moves, failovers, departures, the choice of standbys and all messages about them read ``find_misfit``:
 
 1. A node that the scheduler refuses gets neither a move nor a failover, and is replaced as a standby.
 2. A node that lacks a host path which another node has gets no move, and does not become a standby.
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.feasibility import (
@@ -33,7 +33,8 @@ from swarm_agent.core.objects.labels.host_paths import list_paths
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Revision, Service
 from swarm_agent.core.objects.volumes import TEMPLATED, list_binds
-from swarm_agent.core.store import View
+from swarm_agent.core.store import Store, View
+from swarm_agent.core.store.tables import remember
 from swarm_agent.data.map import data_map, groups
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.placement.host_paths import build_filter, replace_filter
@@ -55,14 +56,19 @@ class Misfit(NamedTuple):
 
 
 def find_misfit(
-    view: View, usage: ClusterUsage | None, users: Sequence[VolumeUser], node: Node
+    view: View,
+    usage: ClusterUsage | None,
+    users: Sequence[VolumeUser],
+    node: Node,
+    moving: Iterable[str] = (),
 ) -> Misfit | None:
     """Return the gravest reason why one of the slots, or all of them together, cannot run on a node.
 
-    Without ``usage``, the node's state and its other tasks do not count.
+    Without ``usage``, the node's state and its other tasks do not count. ``moving``: the ids of further
+    services that are about to change nodes, so that an affinity to them does not count.
     """
     slots = _list_slots(view, users)
-    if text := _describe_refusal(view, usage, slots, {user.service.id for user in users}, node):
+    if text := _describe_refusal(view, usage, slots, {*moving, *(user.service.id for user in users)}, node):
         return Misfit(MisfitKind.REFUSED, text)
     found = (
         Misfit(kind, _name_slot(user, node, cause))
@@ -72,9 +78,15 @@ def find_misfit(
     return max(found, key=lambda one: one.kind, default=None)
 
 
-def describe_move_refusal(view: View, usage: ClusterUsage, users: Sequence[VolumeUser], node: Node) -> str:
+def describe_move_refusal(
+    view: View,
+    usage: ClusterUsage | None,
+    users: Sequence[VolumeUser],
+    node: Node,
+    moving: Iterable[str] = (),
+) -> str:
     """Return why data that has a choice must not go to a node, or ""."""
-    misfit = find_misfit(view, usage, users, node)
+    misfit = find_misfit(view, usage, users, node, moving)
     return misfit.text if misfit and misfit.kind >= MisfitKind.PATH_ELSEWHERE else ""
 
 
@@ -84,23 +96,16 @@ def is_lacking(view: View, users: Sequence[VolumeUser], node: Node) -> bool:
     return misfit is not None and misfit.kind > MisfitKind.UNCHECKED
 
 
-def describe_lack_of_room(view: View, users: Sequence[VolumeUser], node: Node) -> str:
-    """Return why the slots' reservations do not fit beside a node's other tasks, or "".
-
-    It reads only this node's tasks, because messages do not have the leader's usage of the whole cluster.
-    """
-    slots = (one for one in _list_slots(view, users) if not _is_assigned(view, one[0], node))
-    arriving = [(user, demand_of(revision, view)) for user, revision in slots]
-    if not any(one.cpu or one.memory or one.generic for _, one in arriving):
-        return ""
-    used = NodeUsage()
-    for task in view.tasks.by("node", node.id):
+@remember
+def compute_usage(view: View, node_id: str) -> ClusterUsage:
+    """Return the usage of only one node, for messages, which do not have the leader's."""
+    usage = ClusterUsage(Store(), ())
+    usage.book_change(None, view.nodes.get(node_id))
+    for task in view.tasks.by("node", node_id):
         if not task.status.state.terminal and (revision := view.revisions.get(task.revision_id)):
-            demand = demand_of(revision, view)
-            used.cpu, used.memory = used.cpu + demand.cpu, used.memory + demand.memory
-            used.generic.update({one.kind: one.count for one in task.generic if not one.name})
-            used.names.update((one.kind, one.name) for one in task.generic if one.name)
-    return _describe_shortage(view, arriving, node, used)
+            usage.book_change(None, revision)
+            usage.book_change(None, task)
+    return usage
 
 
 def list_images(view: View, service: Service) -> list[str]:

@@ -81,12 +81,6 @@ def replace_filter(preferences: Preferences, paths: PathFilter | None) -> Prefer
     return preferences._replace(checks=tuple(filter(None, checks)))
 
 
-def ignore_absent(preferences: Preferences) -> Preferences:
-    """Drop the check of host paths if no node has them, because then any node is as good."""
-    is_absent = any(isinstance(check, PathFilter) and not check.nodes for check in preferences.checks)
-    return replace_filter(preferences, None) if is_absent else preferences
-
-
 def build_filter(
     view: View, service: Service | None, revision: Revision, restored: Collection[str] = ()
 ) -> PathFilter | None:

@@ -122,7 +122,7 @@ def test_standby_without_room_is_reported_before_an_outage():
             template = {"Resources": {"Reservations": {"MemoryBytes": amount}}, "Placement": there}
             await cluster.create(name, 1, TaskTemplate=template)
             await asyncio.sleep(15)
-        shortage = f"cannot all run on {standby.name}: insufficient resources"
+        shortage = f"db.1 cannot run on {standby.name}: a task needs 4 GiB of memory"
         assert shortage in await site.read_findings("VOLUME_REPLICATION_DEGRADED")
         await cluster.remove("exceeds")
         await asyncio.sleep(15)

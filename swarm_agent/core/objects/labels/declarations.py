@@ -277,7 +277,8 @@ OPTIONS = {
         "Chooses what is stored. The default is `auto`, or `dump` with a command."),
     "volume.backup.database": ServiceLabel("backup.database", one_of(*volume_options.DATABASES),
         _FREE, _PUBLIC,
-        "Names a database that is not recognized. With `none`, all files are copied as they are."),
+        "Names a database that is not recognized. With `none`, all files are copied as they are. "
+        "`postgresql` also accepts that a backup lacks the rows of unlogged tables."),
     "volume.backup.exclude": ServiceLabel("backup.exclude",
         LabelValue(volume_options.parse_exclusions, "`/cache, *.tmp`"), _FREE, _PUBLIC,
         "Leaves these paths of each volume out of its backups."),

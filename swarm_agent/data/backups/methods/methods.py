@@ -150,11 +150,8 @@ def _choose_for_recipe(
     if obstacle := _find_obstacle(server, settings):
         return _copy_instant(obstacle)._replace(server=server, place=None if is_only else place)
     reason = f"database is {server.product}" if is_labelled else f"the service runs {title}"
-    recipe = server.product
-    if recipe in ("mariadb", "mysql") and _has_random_root(settings):
-        recipe += "-user"
-        reason += ", whose root password is random, so the dump has only the application's account"
-    method = BackupMethod("recipe", f"a dump of {title}", reason, recipe, server, None if is_only else place)
+    place_in_volume = None if is_only else place
+    method = BackupMethod("recipe", f"a dump of {title}", reason, server.product, server, place_in_volume)
     return method._replace(has_log=servers.find_option(server.arguments, "--appendonly") == "yes")
 
 
@@ -175,15 +172,10 @@ def _find_obstacle(server: DatabaseServer, settings: ContainerSettings) -> str:
         is_minimal = servers.find_option(server.arguments, "--wal[-_]level") == "minimal"
         if is_minimal or servers.find_option(server.arguments, "--max[-_]wal[-_]senders") == "0":
             return "pg_basebackup does not work with wal_level=minimal or max_wal_senders=0"
-    has_account = _is_set(settings, "USER") and _is_set(settings, "PASSWORD")
-    is_locked = _is_set(settings, "ROOT_PASSWORD_HASH") or (_has_random_root(settings) and not has_account)
+    is_locked = _is_set(settings, "ROOT_PASSWORD_HASH") or _is_set(settings, "RANDOM_ROOT_PASSWORD")
     if server.product in ("mariadb", "mysql") and is_locked:
         return f"the service has no password that can read all of {PRODUCTS[server.product].title}'s data"
     return ""
-
-
-def _has_random_root(settings: ContainerSettings) -> bool:
-    return _is_set(settings, "RANDOM_ROOT_PASSWORD")
 
 
 def _is_set(settings: ContainerSettings, name: str) -> bool:

@@ -2,7 +2,8 @@
 
 They are POSIX shell, and use only programs of the official images. None has a pipe whose failure would be
 missed, and passwords reach programs only through variables. A backup names its recipe, so each ``load`` must
-go on reading the dumps of earlier releases.
+go on reading the dumps of earlier releases. A ``dump`` that would not restore the data exactly ends with
+``NOT_EXACT`` before it writes anything.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from swarm_agent.core.objects.databases.servers import DatabaseServer, find_opti
 
 
 class DatabaseRecipe(NamedTuple):
-    dump: str  # runs in the task's container, with the variables of ``build_variables``
+    dump: str  # runs in the task's container with ``build_variables``; "": only earlier releases made it
     load: str  # runs as the data's owner in an empty working directory, without the service's variables
     marker: str  # a file that every data directory has; "" if there is none
     replaces: tuple[str, ...] = ("/*",)  # what the dump stands for, as exclusions in the data directory
@@ -25,9 +26,10 @@ class DatabaseRecipe(NamedTuple):
 
 
 NO_PROGRAM, NO_ACCESS = 69, 77  # exit codes of a script that cannot run in its container
+NOT_EXACT = 65  # the error output is the reason
 
 # Engine 29 starts programs with a soft limit of 1,024 files, and mariadb-backup keeps every table open.
-_COMMON = f"no_program={NO_PROGRAM} no_access={NO_ACCESS}"
+_COMMON = f"no_program={NO_PROGRAM} no_access={NO_ACCESS} not_exact={NOT_EXACT}"
 _COMMON += r"""
 set -eu
 ulimit -Sn "$(ulimit -Hn)" 2>/dev/null || :
@@ -93,7 +95,6 @@ _OPTION = f"--(loose[-_])?(skip[-_])?({'|'.join(_SERVER_SETTINGS).replace('_', '
 _VALUE = "[A-Za-z0-9_:;./]*"
 _PATTERNS = f"settings='{'|'.join(_SERVER_SETTINGS)}' pattern='^{_OPTION}(={_VALUE})?$'"
 
-# The dump's first line is a comment with tabs between its fields. Earlier releases ignore the first field.
 LOG_IN_MYSQL = r"""
 client=$(pick mariadb mysql)
 log_in() {
@@ -108,63 +109,55 @@ connect() {
         "--user=$account" "$@"
 }
 query() { connect "$client" --batch --raw --skip-column-names --execute "$1"; }
-dump() {
-    dumper=$(pick mariadb-dump mysqldump)
-    [ "${client##*/}" = mariadb ] || set -- --loose-set-gtid-purged=OFF "$@"
-    values=$(query "SHOW GLOBAL VARIABLES WHERE Variable_name REGEXP '^($settings)\$'")
-    server=$(query 'SELECT @@version, @@lower_case_table_names, @@innodb_page_size')
-    printf '#%s\t%s\n' "$(printf %s "$values" | sed 's/^/--/' | tr '\t\n ' '=,?')" "$server"
-    connect "$dumper" --single-transaction --routines --events --hex-blob --no-tablespaces \
-        --max-allowed-packet=1G --default-character-set=utf8mb4 "$@"
+"""
+_REFUSE = r"""
+log_in root ROOT_PASSWORD
+refuse() {
+    reason=$(query "$1 LIMIT 1")
+    [ -z "$reason" ] || { printf '%s\n' "$reason" >&2; exit $not_exact; }
 }
 """
 _MARIADB = r"""
-log_in root ROOT_PASSWORD
 program=$(pick mariadb-backup mariabackup)
 [ -z "${RECIPE_DIRECTORY:-}" ] || true <"$RECIPE_DIRECTORY/ibdata1" || exit $no_access
+refuse "SELECT 'it uses encryption, and the restore of a dump has no keys' FROM information_schema.plugins
+    WHERE plugin_type = 'ENCRYPTION' AND plugin_status = 'ACTIVE'"
 connect "$program" --backup --stream=xbstream --target-dir=/tmp
 """
+# A FLOAT with a stated number of decimals is printed with all of them. A transaction isolates only InnoDB's
+# tables, so other engines need a lock. A restart empties MEMORY tables anyway.
+# The dump's first line is a comment with tabs between its fields. Earlier releases ignore the first field.
 _MYSQL = r"""
-log_in root ROOT_PASSWORD
-dump --all-databases
-"""
-# Nobody knows a random root password, so only the scripts of the first start can have created more accounts.
-_AS_USER = r"""
-user=$(setting MARIADB_USER MYSQL_USER)
-log_in "$user" PASSWORD
-advice="give the service a root password that the database also has"
-if grep -Eiqs 'CREATE[[:space:]]+(USER|ROLE)' /docker-entrypoint-initdb.d/*; then
-    fail "a script in /docker-entrypoint-initdb.d creates accounts that only root can dump: $advice"
-fi
-names=$(query "SELECT schema_name FROM information_schema.schemata
-    WHERE schema_name NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys')")
-set --
-while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
-$names
-END
-cd "$RECIPE_DIRECTORY" || exit $no_access
-count=0
-for folder in */; do
-    case $folder in mysql/ | sys/ | performance_schema/ | lost+found/ | '#'*) continue ;; esac
-    count=$((count + 1))
-done
-[ "$count" -le $# ] || fail "account $user can read only $# of $count databases: $advice"
-dump --databases -- "$@"
-quote() { printf "'%s'" "$(printf %s "$1" | sed "s/[\\\\']/\\\\&/g")"; }
-create=$(query 'SHOW CREATE USER CURRENT_USER')
-case $create in *'<secret>'*)
-    rest=${create#*'<secret>'}
-    create="${create%%" AS "*} BY $(quote "$MYSQL_PWD") ${rest#\'}" ;;
-esac
-grants=$(query 'SHOW GRANTS')
-printf "SET sql_mode = '';\n%s;\n" "$create"
-printf '%s\n' "$grants" | sed 's/$/;/'
-if [ -f .my-healthcheck.cnf ]; then
-    password=$(sed -n 's/^password=//p' .my-healthcheck.cnf) || exit $no_access
-    for host in localhost 127.0.0.1 ::1; do
-        printf "CREATE USER healthcheck@'%s' IDENTIFIED BY %s;\n" "$host" "$(quote "$password")"
-    done
-fi
+dumper=$(pick mariadb-dump mysqldump)
+table="CONCAT(table_schema, '.', table_name)"
+own="table_schema NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys')"
+tables="information_schema.tables WHERE $own"
+refuse "SELECT CONCAT('mysqldump would round the FLOAT column ', $table, '.', column_name)
+    FROM information_schema.columns WHERE $own AND data_type = 'float' AND numeric_scale IS NULL"
+refuse "SELECT CONCAT('the restore of a dump has no key for the encrypted table ', $table)
+    FROM $tables AND LOWER(create_options) REGEXP 'encrypt(ion|ed).?=.?y'"
+refuse "SELECT CONCAT('mysqldump would omit the history of the table ', $table)
+    FROM $tables AND table_type = 'SYSTEM VERSIONED'"
+refuse "SELECT CONCAT('mysqldump would omit the tablespace ', tablespace_name) FROM information_schema.files
+    WHERE file_type = 'TABLESPACE' AND tablespace_name NOT REGEXP '/|^innodb_|^mysql\$'"
+added="definer NOT REGEXP '^(mysql|mariadb)[.]sys@'"
+refuse "SELECT CONCAT('mysqldump would omit sys.', name) FROM (
+    SELECT table_name AS name FROM information_schema.tables
+        WHERE table_schema = 'sys' AND table_type <> 'VIEW' AND table_name <> 'sys_config'
+    UNION SELECT table_name FROM information_schema.views WHERE table_schema = 'sys' AND $added
+    UNION SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'sys' AND $added
+    UNION SELECT event_name FROM information_schema.events WHERE event_schema = 'sys') AS objects"
+refuse "SELECT CONCAT('the restore of a dump lacks the ft_stopword_file for ', $table)
+    FROM information_schema.statistics JOIN information_schema.tables USING (table_schema, table_name)
+    WHERE @@ft_stopword_file NOT IN ('(built-in)', '') AND index_type = 'FULLTEXT' AND engine <> 'InnoDB'"
+others=$(query "SELECT 1 FROM $tables AND engine NOT IN ('InnoDB', 'MEMORY') LIMIT 1")
+[ -z "$others" ] && set -- --single-transaction || set -- --lock-all-tables
+[ "${client##*/}" = mariadb ] || set -- "$@" --loose-set-gtid-purged=OFF
+values=$(query "SHOW GLOBAL VARIABLES WHERE Variable_name REGEXP '^($settings)\$'")
+server=$(query 'SELECT @@version, @@lower_case_table_names, @@innodb_page_size')
+printf '#%s\t%s\n' "$(printf %s "$values" | sed 's/^/--/' | tr '\t\n ' '=,?')" "$server"
+connect "$dumper" "$@" --all-databases --routines --events --hex-blob --no-tablespaces \
+    --max-allowed-packet=1G --default-character-set=utf8mb4
 """
 
 _CHECK_VERSION = r"""
@@ -248,6 +241,7 @@ _LOAD_ALL = r"""
 load
 stop
 """
+# For a dump that has only the application's account, because root's password was random.
 _LOAD_AS_USER = r"""
 if program=$(pick mariadb-tzinfo-to-sql mysql_tzinfo_to_sql 2>/dev/null) && [ -d /usr/share/zoneinfo ]; then
     "$program" /usr/share/zoneinfo >"$work/zones" 2>"$work/skipped"
@@ -333,19 +327,21 @@ _REDIS_NAMES = ("dir", "dbfilename", "appendfilename")  # for a server that refu
 _LOAD_SQL = _CHECK_VERSION + _TEMPORARY_SERVER
 
 
-def _build_sql_recipe(dump: str, load: str) -> DatabaseRecipe:
-    dump, load = _PATTERNS + LOG_IN_MYSQL + dump, _PATTERNS + _LOAD_SQL + load
-    return DatabaseRecipe(dump, load, "ibdata1", keeps=_SETTINGS, takes_options=True)
+def _build_sql_recipe(load: str, dump: str = "") -> DatabaseRecipe:
+    return DatabaseRecipe(dump, _PATTERNS + _LOAD_SQL + load, "ibdata1", keeps=_SETTINGS, takes_options=True)
 
 
 RECIPES = {
     "postgresql": DatabaseRecipe(LOG_IN_POSTGRESQL + _POSTGRESQL, _LOAD_POSTGRESQL, "PG_VERSION"),
     "mariadb": DatabaseRecipe(
-        LOG_IN_MYSQL + _MARIADB, _CHECK_VERSION + _LOAD_MARIADB, "ibdata1", keeps=_SETTINGS
+        LOG_IN_MYSQL + _REFUSE + _MARIADB, _CHECK_VERSION + _LOAD_MARIADB, "ibdata1", keeps=_SETTINGS
     ),
-    "mariadb-user": _build_sql_recipe(_AS_USER, _INITIALIZE_MARIADB + _LOAD_AS_USER),
-    "mysql": _build_sql_recipe(_MYSQL, 'check_version "$version"' + _INITIALIZE_MYSQL + _LOAD_ALL),
-    "mysql-user": _build_sql_recipe(_AS_USER, _INITIALIZE_MYSQL + _LOAD_AS_USER),
+    "mariadb-user": _build_sql_recipe(_INITIALIZE_MARIADB + _LOAD_AS_USER),
+    "mysql": _build_sql_recipe(
+        'check_version "$version"' + _INITIALIZE_MYSQL + _LOAD_ALL,
+        _PATTERNS + LOG_IN_MYSQL + _REFUSE + _MYSQL,
+    ),
+    "mysql-user": _build_sql_recipe(_INITIALIZE_MYSQL + _LOAD_AS_USER),
     "redis": DatabaseRecipe(LOG_IN_REDIS + _REDIS, _LOAD_REDIS, "", _REDIS_FILES),
     "valkey": DatabaseRecipe(LOG_IN_REDIS + _REDIS, _LOAD_REDIS, "", _REDIS_FILES),
 }

@@ -34,7 +34,6 @@ from swarm_agent.data.backups.node.dumps import scratch
 from swarm_agent.data.backups.node.dumps.docker_cli import DockerFailed, run_docker
 from swarm_agent.data.backups.node.dumps.loader import DumpLoader
 from swarm_agent.data.backups.node.live import confirmation, databases
-from swarm_agent.data.backups.node.live.instant import GuessNotCopied
 from swarm_agent.data.backups.node.live.source import (
     LAST_ATTEMPT,
     OpenedView,
@@ -227,11 +226,6 @@ class _Runner:
                     raise
                 log.info("repeating the backup of volume %s with a full copy: %s", self._step.volume, error)
                 search = search._replace(attempt=LAST_ATTEMPT, lock=str(error).partition(";")[0])
-            except GuessNotCopied as error:  # a plain copy is better than no backup
-                if search.obstacle:
-                    raise
-                log.warning("volume %s is backed up as plain files: %s", self._step.volume, error)
-                search = StoreSearch(search.started_at, obstacle=str(error), refusal=search.refusal)
             except databases.RecipeUnusable as error:
                 log.warning("volume %s is backed up without a dump: %s", self._step.volume, error)
                 search = StoreSearch(search.started_at, refusal=str(error))
@@ -247,8 +241,6 @@ class _Runner:
                 "size": str(size),
                 **method,
             }
-            if instant and instant.is_skipped:
-                tags["fallback"] = "files"
             if self._step.started_at:
                 tags["started"] = str(self._step.started_at)
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
@@ -337,6 +329,8 @@ class _Runner:
                 dump.seek(0)
                 dump.truncate()
                 await self._run_recipe(dump, database, f"{database.owner.st_uid}:{database.owner.st_gid}")
+            elif code == recipes.NOT_EXACT:
+                raise databases.RecipeUnusable(str(error).partition(": ")[2]) from None
             elif code in _UNUSABLE and _EXEC_WHILE_FROZEN not in os.pread(dump.fileno(), 512, 0):
                 raise databases.RecipeUnusable(str(error)) from None
             else:

@@ -14,9 +14,9 @@ from urllib.parse import quote, unquote
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient, missing_is_fine
 from swarm_agent.core.objects.databases import servers
-from swarm_agent.core.objects.databases.catalogue import PRODUCTS
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS, get_origin
 from swarm_agent.core.objects.databases.servers import DatabaseServer, ImageConfig
-from swarm_agent.core.objects.labels.volume_options import BackupPolicy
+from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.data.backups.methods import probes, recipes
@@ -30,7 +30,7 @@ from swarm_agent.data.backups.methods.methods import (
 )
 from swarm_agent.data.backups.methods.probes import ServerReport
 from swarm_agent.data.backups.methods.recipes import RECIPES, DatabaseRecipe
-from swarm_agent.data.backups.node.live import open_files
+from swarm_agent.data.backups.node.live import open_files, table_files
 from swarm_agent.data.node import files, processes
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage
@@ -72,7 +72,7 @@ class UndumpedDatabase(NamedTuple):
 
 
 class RecipeUnusable(VolumeError):
-    """The server's container lacks a program or a permission that its dump needs."""
+    """The dump would not be exact, or the server's container lacks a program or a permission for it."""
 
 
 class _Writer(NamedTuple):
@@ -107,21 +107,22 @@ async def find_database(
     method = combine_methods([one.method for one in found])
     if method.kind == "unsafe":
         raise VolumeError(f"{method.reason}, so {method.text}")
-    if refusal and method.recipe in WITH_SNAPSHOT and not await asyncio.to_thread(_has_saved, method, root):
+    if refusal and method.recipe in WITH_SNAPSHOT and not await asyncio.to_thread(_has_log, method, root):
         raise VolumeError(
             f"{PRODUCTS[method.recipe].title} cannot be dumped: {refusal}. A copy of the volume would lack "
-            "its data too. Start the server with --appendonly yes, or leave the volume out of the backups"
+            "the data that is only in memory. Start the server with --appendonly yes, "
+            f"or {STOP}"
         )
     refusal = refusal or report.refusal
-    if refusal or method.kind != "recipe":
+    is_copied = bool(refusal) or method.kind != "recipe"
+    for one in found:
+        await asyncio.to_thread(_check_tables, one, policy, root, is_copied=is_copied)
+    if is_copied:
         for one in found:
             await asyncio.to_thread(_check_whole, one, policy, step.volume)
         reason = method.reason
         if method.kind == "recipe" and method.server:
             reason = f"{PRODUCTS[method.server.product].title} cannot be dumped: {refusal}"
-            reason += "; the copy has only the data that the server has saved to disk" * (
-                method.recipe in WITH_SNAPSHOT
-            )
         has_recipe = found[0].method.server is not None
         return UndumpedDatabase(reason, {**tags, "fallback": "instant"} if has_recipe else tags)
     database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
@@ -129,15 +130,30 @@ async def find_database(
     return database._replace(tags=tags)
 
 
-def _has_saved(method: BackupMethod, root: Path) -> bool:
-    """Whether Redis or Valkey has a snapshot or a log. With ``--save ""``, a snapshot is only a leftover."""
-    arguments = method.server.arguments if method.server else ()
-    is_off = "--save" in arguments and not servers.find_option(arguments, "--save")[:1].isdigit()
-    if is_off and not method.has_log:
-        return False
-    snapshot = servers.find_option(arguments, "--dbfilename")
-    found = (root / (method.place or "")).rglob("*")
-    return any(path.suffix in (".rdb", ".aof") or path.name == snapshot for path in found)
+def _has_log(method: BackupMethod, root: Path) -> bool:
+    """Whether Redis or Valkey writes an append-only file. A configuration file can turn that on."""
+    if method.server and servers.find_option(method.server.arguments, "--appendonly"):
+        return method.has_log
+    folder = root / (method.place or "")
+    return any(folder.glob("*.aof")) or any(folder.glob("*/*.aof"))
+
+
+def _check_tables(server: _Server, policy: BackupPolicy, root: Path, *, is_copied: bool) -> None:
+    """Refuse the tables that the backup would not restore. ``is_copied``: it gets no dump."""
+    known = server.method.server or servers.recognize(server.writer.spec, server.writer.image)
+    origin, place = get_origin(known.product) if known else "", server.method.place
+    folder, depth = (root, MAX_DEPTH) if place is None else (root / place, 0)
+    if origin == "postgresql" and not policy.database and table_files.has_unlogged_rows(folder, depth):
+        raise VolumeError(
+            "PostgreSQL has rows in unlogged tables (relpersistence 'u' in pg_class), which a backup of the "
+            f"running server cannot restore. If they may be lost, set the label {PREFIX}backup.database to "
+            f"postgresql. Otherwise make the tables LOGGED, or {STOP}"
+        )
+    if origin == "mysql" and is_copied and (table := table_files.find_not_crash_safe(folder, depth)):
+        raise VolumeError(
+            f"the database needs a point-in-time copy instead of a dump, but such a copy can damage the "
+            f"table {table!r}, whose engine is not crash-safe. Convert the table to InnoDB, or {STOP}"
+        )
 
 
 async def _list_servers(
@@ -160,9 +176,8 @@ def _inspect_others(others: list[_Server], policy: BackupPolicy, name: str, root
     kept = []
     for server in (one for one in others if not _is_left_out(one, policy, name)):
         method = server.method
-        if method.recipe in WITH_SNAPSHOT and method.place is not None and not method.has_log:
-            folder = root / method.place
-            method = method._replace(has_log=any(folder.glob("*.aof")) or any(folder.glob("*/*.aof")))
+        if method.recipe in WITH_SNAPSHOT and method.place is not None:
+            method = method._replace(has_log=_has_log(method, root))
         kept.append(server._replace(method=method))
     return kept
 

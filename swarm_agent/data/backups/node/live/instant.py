@@ -33,10 +33,6 @@ COMPARED_PER_S = 500 << 20  # bytes, on a small node
 _LONGEST_PATH = 200  # in a message, which must have room for the remedies
 
 
-class GuessNotCopied(VolumeError):
-    """No copy was possible, but only the use of its files suggests that the volume has a store."""
-
-
 async def copy_volume(
     step: VolumeStep, storage: VolumeStorage, folder: ViewFolder, survey: VolumeSurvey, lock: str
 ) -> InstantCopy:
@@ -149,7 +145,7 @@ def _explain(
     need = f"The backup needs one because {describe_stores(survey)}. " if survey.stores else ""
     is_guess = not survey.has_known_store
     mistake = f". If these are no databases, set {PREFIX}backup.database to none" if is_guess else ""
-    return (GuessNotCopied if is_guess else VolumeError)(
+    return VolumeError(
         f"cannot make a point-in-time copy of {format_bytes(survey.copy_size)}: {problem}. {need}Choose "
         f"one: {LIMIT_REMEDY}{mistake}"
     )

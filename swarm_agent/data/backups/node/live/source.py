@@ -44,9 +44,8 @@ class StoreSearch(NamedTuple):
     started_at: int  # of the first attempt
     attempt: int = 0
     is_store: bool = False  # the whole volume
-    obstacle: str = ""  # to a copy of stores that were only guessed, which are now read like other files
     lock: str = ""  # another process's, which keeps a snapshot from being confirmed
-    refusal: str = ""  # why the recipe cannot run in the server's container
+    refusal: str = ""  # why the recipe cannot dump the server
 
     @property
     def is_last(self) -> bool:
@@ -79,7 +78,7 @@ async def open_view(
         folder.create(settings)
         async with files.guard_disk(work):
             survey = VolumeSurvey(*json.loads(await view_program.run("prepare", folder)))
-        copy = InstantCopy(is_skipped=True, reason=search.obstacle) if search and search.obstacle else None
+        copy = None
         if survey.needs_instant and (await storage.get(step.volume)).in_pool:
             snapshot = await stack.enter_async_context(storage.open_snapshot(step.volume))
             folder.create(ViewSettings(str(await asyncio.to_thread(snapshot.resolve)), exclusions))
@@ -107,7 +106,7 @@ async def _build_settings(
     writers = await snapshot_sets.list_writers(storage, [step.volume])
     return settings._replace(
         inspects=True,
-        writers=[writer.id for writer in writers if writer.running and not search.obstacle],
+        writers=[writer.id for writer in writers if writer.running],
         is_store=search.is_store,
         needs_instant=search.attempt > 0,
         recent_from=0 if search.is_last else search.started_at - scan.RECENT,

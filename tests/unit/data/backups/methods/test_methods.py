@@ -66,11 +66,6 @@ def choose(image, target, command="", env="", other="", **labels):
         (("mariadb:11", MYSQL, "--transaction-isolation=READ-COMMITTED"), "mariadb", "."),
         (("example/maria", MYSQL), "mariadb", "."),
         (("mysql:8", "/srv", "--datadir=/srv/db"), "mysql", "db"),
-        (
-            ("mysql:8", MYSQL, "", "MYSQL_RANDOM_ROOT_PASSWORD=1 MYSQL_USER=a MYSQL_PASSWORD_FILE=/b"),
-            "mysql-user",
-            ".",
-        ),
         (("redis:7", "/data", "/etc/redis.conf"), "redis", "."),
         (("redis:7", "/data", "sh -c 'umask 077 && exec redis-server --dir /data/a'"), "redis", "a"),
         (("valkey/valkey", "/data"), "valkey", "."),
@@ -112,6 +107,7 @@ def test_other_volume_is_copied_live(service):
         (("bitnami/postgresql", "/bitnami/postgresql"), "PostgreSQL in this image"),
         (("postgres:17", DATA, "-c wal_level=minimal"), "wal_level"),
         (("mariadb:11", MYSQL, "", "MARIADB_RANDOM_ROOT_PASSWORD=1"), "no password"),
+        (("mysql:8", MYSQL, "", "MYSQL_RANDOM_ROOT_PASSWORD=1 MYSQL_USER=a MYSQL_PASSWORD=b"), "no password"),
     ],
 )
 def test_server_without_a_recipe_gets_a_copy_of_one_instant(service, reason):

@@ -18,6 +18,7 @@ from swarm_agent.data.node.processes import VolumeError
 from tests.cluster import database_programs
 from tests.cluster.network.lab import until
 from tests.lib import local_backups
+from tests.lib.former_dumps import dump_as_user
 from tests.lib.live_backups import AS_USER, USER, LiveNode, repeating
 
 pytestmark = [pytest.mark.part("backup-methods"), pytest.mark.host]
@@ -113,13 +114,14 @@ TRANSFER = "BEGIN; UPDATE accounts SET balance = balance + 1; UPDATE totals SET 
 
 @pytest.mark.parametrize("root", ["known", "random"])
 @pytest.mark.parametrize("product", ["mariadb", "mysql"])
-def test_mariadb_and_mysql_return_with_their_accounts(node, product, root):
+def test_mariadb_and_mysql_return_with_their_accounts(node, monkeypatch, product, root):
     image, prefix = database_programs.require(product), product.upper()
     settings = [f"--datadir={node.data}", "--lower-case-table-names=1"]
     command = [f"{product}d", "--no-defaults", *settings, f"--socket={node.root}/socket", "--skip-networking"]
     command += ["--performance-schema=OFF", "--loose-mysqlx=OFF", f"--pid-file={node.root}/pid"]
     variables = {f"{prefix}_ROOT_PASSWORD_FILE": f"{node.root}/password"}
     if root == "random":
+        dump_as_user(monkeypatch, product)
         variables = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app", f"{prefix}_PASSWORD": PASSWORD}
     node.declare_task(command, variables, image)
 
@@ -142,10 +144,7 @@ def test_mariadb_and_mysql_return_with_their_accounts(node, product, root):
             (node.data / ".my-healthcheck.cnf").write_text('[mariadb-client]\npassword=a"b\n')
         with repeating(lambda: query(TRANSFER)):
             node.back_up()
-        if root == "random":
-            query("CREATE DATABASE other", "root")
-            check_failure(node, "can read only 1 of 2 databases")
-        else:
+        if root == "known":
             (node.root / "password").write_text("wrong $ecret")
             check_failure(node, "Access denied")
     node.restore()
@@ -287,6 +286,7 @@ def test_server_with_options_finds_the_same_rows_after_a_restore(node, monkeypat
         variables = {"MYSQL_ALLOW_EMPTY_PASSWORD": "1"}
         call(image, "mysqld", *settings, "--initialize-insecure")
     else:
+        dump_as_user(monkeypatch, product)
         command += ["--version=10.11.1-MariaDB-0+deb12u1 from Debian"]
         variables = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app", "MYSQL_PASSWORD": "a"}
         more = ("--auth-root-authentication-method=normal", "--skip-test-db", "--force")

@@ -11,6 +11,7 @@ from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
 from swarm_agent.data.backups.methods.recipes import RECIPES
 from swarm_agent.data.backups.node.dumps.loader import DumpLoader
 from tests.cluster import database_programs
+from tests.lib.former_dumps import dump_as_user
 from tests.unit.data.backups.node import test_database_recipes
 from tests.unit.data.backups.node.test_database_recipes import SEARCH, call, find_port, serving
 
@@ -145,6 +146,8 @@ def test_mysql_fails_if_the_load_ignores_the_options(node, monkeypatch):
 @pytest.mark.parametrize("root", ["known", "random"])
 def test_mariadb_is_queried(node, monkeypatch, root):
     random = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app", "MYSQL_PASSWORD": "a"}
+    if root == "random":
+        dump_as_user(monkeypatch, "mariadb")
     with serving_search(node, "mariadb", random if root == "random" else {}):
         node.back_up()
     assert load(node, "--ssl-cert", "/run/secrets/cert") == ("loaded", "read 2 rows in 3 tables")

@@ -327,29 +327,26 @@ def hold_lock(node):
             process.kill()
 
 
-@pytest.mark.parametrize("fits", [True, pytest.param(False, marks=pytest.mark.part("backup-methods"))])
-def test_lock_of_another_restic_process_does_not_fail_a_backup(node, monkeypatch, fits):
+def test_lock_of_another_restic_process_does_not_fail_a_backup(node, monkeypatch):
     (node.data / "pages").write_bytes(bytes(4096))
     node.start(IDLE)
     monkeypatch.setattr(scan, "RECENT", 0)
-    if not fits:
-        monkeypatch.setattr(freezer, "LIMIT_S", 0.0)
     LiveNode.run(node, "check")
     with hold_lock(node):
         backup = node.run("backup").backups[0]
-    assert (node.list_ids(), backup.instant.is_skipped) == ([backup.id], not fits)
+    assert node.list_ids() == [backup.id]
     assert "is locked by PID" in backup.instant.reason
 
 
-def test_guessed_store_that_does_not_fit_is_stored_as_files(node, monkeypatch):
+def test_guessed_store_that_does_not_fit_fails_the_backup(node, monkeypatch):
     node.start(MAPPED)
     monkeypatch.setattr(freezer, "LIMIT_S", 0.0)
-    copy = node.store().instant
-    assert (copy.is_skipped, "'/store/pages'" in copy.reason, node.freezes) == (True, True, 0)
-    assert node.run("list-backups").backups[0].fallback == "files"
-    node.write("queue", LEVELDB)
-    with pytest.raises(VolumeError, match="cannot make a point-in-time copy"):
+    LiveNode.run(node, "check")
+    with pytest.raises(VolumeError, match=r"cannot make a point-in-time copy.*'/store/pages'"):
         node.back_up()
+    assert (node.list_ids(), node.freezes) == ([], 0)
+    node.policy = replace(node.policy, database="none")
+    assert node.store().instant is None
 
 
 def test_killed_agent_leaves_no_freeze_and_no_copy(node, monkeypatch):

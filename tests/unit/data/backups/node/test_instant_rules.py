@@ -129,11 +129,10 @@ def test_lack_of_room_also_names_a_pause_that_would_be_too_long(node, excess):
 
 
 @pytest.mark.parametrize("is_known", [True, False])
-def test_only_a_guessed_database_may_fall_back_to_plain_files(node, is_known):
+def test_only_a_guessed_database_may_be_declared_none(node, is_known):
     node.survey.has_known_store = is_known
     with pytest.raises(VolumeError, match=r"because '/db' \(5 B\) is in use as a database\. ") as raised:
         node.copy("error")
-    assert isinstance(raised.value, instant.GuessNotCopied) != is_known
     assert ("If these are no databases" in str(raised.value)) != is_known
 
 

@@ -159,6 +159,31 @@ def test_excluded_server_leaves_the_other_one_its_dump(tmp_path, monkeypatch, ot
         assert isinstance(find(tmp_path, commands, "/srv", exclude=("/c",)), databases.UndumpedDatabase)
 
 
+@pytest.mark.parametrize(("fork", "rows", "is_refused"), [(0, 0, False), (1, 1, False), (0, 1, True)])
+def test_only_an_unlogged_table_with_rows_is_refused(tmp_path, fork, rows, is_refused):
+    (tmp_path / "base/5").mkdir(parents=True)
+    for name, pages in {"../../PG_VERSION": 1, "PG_VERSION": 1, "16390_init": fork, "16390": rows}.items():
+        (tmp_path / "base/5" / name).write_bytes(bytes(8192 * pages))
+    with pytest.raises(VolumeError, match="unlogged") if is_refused else contextlib.nullcontext():
+        find(tmp_path, {"server": "postgres -D /srv"}, "/srv")
+    assert find(tmp_path, {"server": "postgres -D /srv"}, "/srv", "postgresql").recipe == "postgresql"
+
+
+def test_myisam_table_is_dumped_but_not_copied(tmp_path):
+    def add(name):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+
+    refused = {"server": "refusal=it has a FLOAT"}
+    add("ibdata1")
+    add("mysql/general_log.CSV")
+    assert find(tmp_path, {"server": "mysqld"}, reports=refused).tags["fallback"] == "instant"
+    add("shop/orders.MYD")
+    assert find(tmp_path, {"server": "mysqld"}).recipe == "mysql"
+    with pytest.raises(VolumeError, match=r"'shop\.orders'"):
+        find(tmp_path, {"server": "mysqld"}, reports=refused)
+
+
 def test_server_without_a_recipe_is_not_dumped(tmp_path):
     assert "no built-in backup method for MongoDB" in find(tmp_path, {"server": "mongod"}, "/data/db").reason
 

@@ -53,16 +53,18 @@ def test_owner_dumps_the_data_that_root_cannot_reach(node):
 )
 def test_image_without_a_program_gets_a_copy_of_one_instant(node, missing):
     (node.root / "image" / missing).unlink()
+    (node.data / "appendonly.aof").write_text("logged")
     (backup,) = node.run("backup").backups
     assert backup.instant.reason.startswith("Redis cannot be dumped")
     assert backup.fallback == node.run("list-backups").backups[0].fallback == "instant"
     node.restore()
-    assert (node.data / "dump.rdb").read_text() == "saved"
+    assert (node.data / "appendonly.aof").read_text() == "logged"
 
 
 @pytest.mark.part("backup-methods")
 def test_container_with_a_user_does_not_become_another_one(node):
     node.engine.container["Config"]["User"] = str(USER - 1)
+    (node.data / "appendonly.aof").touch()
     assert "Permission denied" in node.run("backup").backups[0].instant.reason
 
 
@@ -73,14 +75,13 @@ def test_other_failure_of_the_dump_fails_the_backup(node):
         node.back_up()
 
 
-@pytest.mark.parametrize("has_old_snapshot", [False, True])
-def test_server_that_saves_nothing_has_no_fallback(node, has_old_snapshot):
+@pytest.mark.parametrize("has_old_log", [False, True])
+def test_server_without_a_log_has_no_fallback(node, has_old_log):
     (node.root / "image/sh").unlink()
-    if has_old_snapshot:
-        node.engine.container["Config"]["Cmd"] += ["--save", ""]
-    else:
-        (node.data / "dump.rdb").unlink()
-    with pytest.raises(VolumeError, match=r"Redis cannot be dumped.*would lack its data"):
+    if has_old_log:
+        node.engine.container["Config"]["Cmd"] += ["--appendonly", "no"]
+        (node.data / "appendonly.aof").touch()
+    with pytest.raises(VolumeError, match=r"Redis cannot be dumped.*would lack the data"):
         node.back_up()
 
 
@@ -88,7 +89,7 @@ def test_owner_dumps_the_mariadb_that_root_cannot_read(node):
     node.engine.container["Config"]["Cmd"][:] = ["mariadbd", f"--datadir={node.data}"]
     (node.data / "ibdata1").touch(0o600)
     os.chown(node.data / "ibdata1", USER, USER)
-    for name, script in (("mariadb", "exit 1"), ("mariadb-backup", "/usr/bin/id -u")):
+    for name, script in (("mariadb", ""), ("mariadb-backup", "/usr/bin/id -u")):
         (node.root / "image" / name).write_text(f"#!/bin/sh\n{script}")
         (node.root / "image" / name).chmod(0o755)
     assert node.run("backup").backups[0].fallback == ""

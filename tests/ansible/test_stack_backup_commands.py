@@ -151,12 +151,13 @@ def test_plan_shows_a_copy_of_one_instant_for_two_databases_in_a_volume(swarm, s
 
 def test_plan_keeps_the_dump_if_exclusions_may_cover_a_second_server(swarm, site):  # noqa: F811
     db = service("files:/var/lib/postgresql", image="postgres:17")
-    services, methods = {"db": db, "search": service("files:/srv", image="elasticsearch:8")}, []
+    spread = service("cache:/var/lib/mysql", "files:/var/lib/mysql/shop", image="mysql:8")
+    services, methods = {"db": db, "spread": spread}, []
     for volumes in ({}, {"files": {"exclude": ["/index"]}}):
         plan = swarm.sim.run(
             site.deploy({"web": service()} | services, {"target": "offsite", "volumes": volumes}, "plan")
         )
-        methods += [store["Method"] for store in plan["Backups"]]
+        methods += [store["Method"] for store in plan["Backups"] if store["Name"] == FILES]
     assert methods == ["", "a dump of PostgreSQL, without /index"]
 
 

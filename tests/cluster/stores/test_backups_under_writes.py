@@ -37,7 +37,8 @@ def site(tmp_path_factory):
         site = StoreSite(lab, tmp_path_factory.mktemp("site"))
         site.create_swarm(stores.build())
         services = {name: {"image": f"images.test/{name}", **one} for name, one in SERVICES.items()}
-        plain = {"target": "offsite", "volumes": {"plain": {"database": "none"}}}
+        running = {name: {"consistency": "live"} for name in ("gitea", "rabbitmq")}  # by default, they stop
+        plain = {"target": "offsite", "volumes": {"plain": {"database": "none"}, **running}}
         site.deploy(services | {"plain": describe_mapped("plain")}, plain)
         yield site
 

@@ -23,7 +23,7 @@ class DatabaseProduct(NamedTuple):
     directory: str = ""  # in the official image; "": the working directory, or unknown
     option: str = ""  # a pattern for the server's options that name another directory
     paths: str = ""  # a mount there has its data, whatever the image
-    needs_stop: bool = False  # its vendor rules out a point-in-time copy; see docs/reference/backup-rules.md
+    needs_stop: bool = False  # a backup stops it, because its vendor rules out a point-in-time copy
 
     # A backup does not copy these files while they can change.
     signatures: tuple[str, ...] = ()  # a directory has all names of one of these lists
@@ -184,6 +184,7 @@ PRODUCTS: Final = {
         "RabbitMQ",
         programs="rabbitmq-server",
         images="rabbitmq",
+        needs_stop=True,
         signatures=(r"msg_stores schema\.DAT|coordination|quorum",),
         markers="mnesia",
         exclusive="mnesia",

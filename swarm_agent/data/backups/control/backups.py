@@ -35,7 +35,7 @@ from swarm_agent.core.objects.labels.volume_options import (
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.core.objects.spec.project_files import list_writable_archives
-from swarm_agent.core.objects.spec.specs import ClusterSpec, Mount
+from swarm_agent.core.objects.spec.specs import ClusterSpec, ContainerSpec, Mount
 from swarm_agent.core.objects.stored.records import Config, Content, Secret, Service
 from swarm_agent.core.objects.stored.volume_records import (
     BackupHealth,
@@ -171,9 +171,20 @@ def resolve_volume_policy(view: View, service: Service, name: str, mount: Mount)
     if not is_covered(service, name, mount):
         return None
     try:
-        return build_policy(view, service, settings=find_settings(service, name, mount))
+        policy = build_policy(view, service, settings=find_settings(service, name, mount))
     except InvalidSpec:
         return None
+    is_automatic = policy is not None and policy.consistency == "auto" and not policy.database
+    if policy is not None and is_automatic and methods.needs_stop(*_find_source(service, mount)):
+        return replace(policy, consistency="stop")
+    return policy
+
+
+def _find_source(service: Service, mount: Mount) -> tuple[str, ContainerSpec]:
+    """Return a mount's source in the service's container, and that container."""
+    container = defaults.container(complete_spec(service).task_template)
+    source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
+    return source or "", container
 
 
 def choose_method(
@@ -181,9 +192,7 @@ def choose_method(
 ) -> BackupMethod:
     """Predict the method that the node will choose. Without ``image``, the image's name stands for it."""
     config = image.build_config() if image else None
-    container = defaults.container(complete_spec(service).task_template)
-    source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
-    return methods.choose_method(policy, source or "", container, config)
+    return methods.choose_method(policy, *_find_source(service, mount), config)
 
 
 def is_database(service: Service, mount: Mount, policy: BackupPolicy) -> bool:

@@ -11,6 +11,9 @@
 
 A plan applies these rules to the service's spec, and the node applies them to the running container. Only the
 node sees the files, so it can still find that they need a point-in-time copy.
+
+Only the leader can stop a task, so it turns ``auto`` into ``stop`` beforehand if ``needs_stop`` is true. A
+node refuses a server that needs a stop and that the spec has not revealed.
 """
 
 from __future__ import annotations
@@ -32,6 +35,12 @@ LIMIT_REMEDY = (
 )
 WITH_SNAPSHOT = ("redis", "valkey")
 _WITHOUT_DATA = ("/var/log", "/logs", "/data/configdb")  # only MongoDB's config servers use the last one
+# Gitea's repositories and database match only after a shutdown.
+_STOPPED_IMAGES = ("gitea",)
+_STOPPED_PATHS = (
+    "/var/lib/rabbitmq",
+    *(path for one in PRODUCTS.values() if one.needs_stop for path in one.paths.split()),
+)
 _LABELLED = {
     "stop": "files, while the task is stopped",
     "snapshot": "files, from a snapshot",
@@ -82,6 +91,21 @@ def choose_method(
             return _refuse(f"the documentation of {title} forbids copying its files while it runs")
         return _copy_instant(f"there is no built-in backup method for {title}{layout}")
     return _copy_live(f"{title} keeps its data elsewhere")
+
+
+def needs_stop(volume: str, spec: ContainerSpec) -> bool:
+    """Return whether the spec shows a program in the volume whose vendor requires a stop for a backup.
+
+    An image of another name counts if it runs its own command, with the volume at such a program's path.
+    """
+    if servers.get_image_name(spec) in _STOPPED_IMAGES:
+        return True
+    if (server := servers.recognize(spec, None)) is not None:
+        is_marked = PRODUCTS[server.product].needs_stop
+        return is_marked and _may_have_data(server, servers.combine_settings(spec, {}), volume, {})
+    targets = (servers.normalize(one.target or "") for one in spec.mounts or () if one.source == volume)
+    is_usual = any(target.is_relative_to(path) for target in targets for path in _STOPPED_PATHS)
+    return is_usual and not (spec.command or spec.args)
 
 
 def combine_methods(found: Sequence[BackupMethod]) -> BackupMethod:

@@ -421,12 +421,13 @@ def test_method_names_the_exclusions(world):
 
 
 def test_unsafe_method_is_a_problem_until_a_backup_has_succeeded(world):
-    mount = {"Type": "volume", "Source": "a", "Target": "/usr/share/elasticsearch/data"}
-    service = world.declare("search", labels=TARGET, image="elasticsearch", container={"Mounts": [mount]})
+    targets = {"a": "/var/lib/postgresql/data", "b": "/var/lib/postgresql/data/pg_wal"}
+    mounts = [{"Type": "volume", "Source": name, "Target": target} for name, target in targets.items()]
+    service = world.declare("db", labels=TARGET, image="postgres", container={"Mounts": mounts})
 
     def describe(error, late):
         world.record("a", "n1", results=result("backup", error, started_at=NOW + late))
-        (store,) = coverage.list_stores(world.store, service)
+        store, _ = coverage.list_stores(world.store, service)
         return store.method or store.problem
 
     assert (

@@ -8,7 +8,7 @@ from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
-from swarm_agent.data.backups.methods.methods import choose_method
+from swarm_agent.data.backups.methods.methods import choose_method, needs_stop
 
 HOME, DATA, MYSQL = "/var/lib/postgresql", "/var/lib/postgresql/data", "/var/lib/mysql"
 
@@ -133,6 +133,25 @@ def test_volume_without_a_safe_method_needs_stop(service, reason):
     assert reason in method.reason
     assert "consistency to stop" in method.text
     assert choose(*service, consistency="stop").kind == "labels"
+
+
+@pytest.mark.parametrize(
+    ("image", "target", "command", "expected"),
+    [
+        ("rabbitmq:4-management", "/var/lib/rabbitmq", "", True),
+        ("rabbitmq:4", "/var/log/rabbitmq", "", False),
+        ("example/broker", "/var/lib/rabbitmq/mnesia", "", True),
+        ("example/tools", "/var/lib/rabbitmq", "sleep infinity", False),
+        ("mcr.microsoft.com/mssql/server:2022-latest", "/var/opt/mssql", "", True),
+        ("docker.gitea.com/gitea:1-rootless", "/var/lib/gitea", "", True),
+        ("gitea/act_runner", "/data", "", False),
+        ("neo4j:5", "/data", "", True),
+        ("mongo", "/data/db", "", False),
+    ],
+)
+def test_spec_shows_the_programs_that_a_backup_stops(image, target, command, expected):
+    mounts = (Mount(type="volume", source="v", target=target),)
+    assert needs_stop("v", ContainerSpec(image=image, args=tuple(command.split()), mounts=mounts)) == expected
 
 
 def test_labels_win():

@@ -12,7 +12,12 @@ from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_cost_of_volumes import prepare
 
 MANUAL = Path(__file__).parents[5] / "docs/reference/backup-rules.md"
-DUMP, INSTANT, FILES, STOP = "a dump of", "point-in-time", "while they are in use", "consistency: stop"
+DUMP, INSTANT, FILES, STOP = (
+    "a dump of",
+    "point-in-time",
+    "while they are in use",
+    "while the task is stopped",
+)
 OFFICIAL, HOME, MYSQL = "docker-entrypoint.sh", "/var/lib/postgresql", "/var/lib/mysql"
 DATA, BITNAMI = f"{HOME}/data", "/opt/bitnami/scripts"
 
@@ -74,7 +79,7 @@ IMAGES = {
     "getmeili/meilisearch": describe(
         INSTANT, "tini --", "/bin/meilisearch", "/meili_data", is_declared=False
     ),
-    "rabbitmq": describe(INSTANT, OFFICIAL, "rabbitmq-server", "/var/lib/rabbitmq"),
+    "rabbitmq": describe(STOP, OFFICIAL, "rabbitmq-server", "/var/lib/rabbitmq"),
     "influxdb": describe(INSTANT, "/entrypoint.sh", "influxd", "/var/lib/influxdb2"),
     "elasticsearch": describe(
         STOP,
@@ -83,11 +88,11 @@ IMAGES = {
         "/usr/share/elasticsearch/data",
         is_declared=False,
     ),
+    "gitea/gitea": describe(STOP, "/usr/bin/entrypoint", "/usr/bin/s6-svscan /etc/s6", "/data"),
     # Only the node sees the stores among these files.
     "vaultwarden/server": describe(FILES, "", "/start.sh", "/data"),
     "n8nio/n8n": describe(FILES, f"tini -- /{OFFICIAL}", "", "/home/node/.n8n", is_declared=False),
     "minio/minio": describe(FILES, f"/usr/bin/{OFFICIAL}", "minio", "/data"),
-    "gitea/gitea": describe(FILES, "/usr/bin/entrypoint", "/usr/bin/s6-svscan /etc/s6", "/data"),
     "grafana/grafana": describe(FILES, "/run.sh", "", "/var/lib/grafana", is_declared=False),
     "louislam/uptime-kuma": describe(
         FILES, "/usr/bin/dumb-init --", "node server/server.js", "/app/data", is_declared=False
@@ -97,7 +102,7 @@ IMAGES = {
 }
 
 
-def test_only_elasticsearch_needs_stop(tmp_path, capsys):
+def test_each_image_gets_a_method(tmp_path, capsys):
     names = {image: re.sub(r"\W", "-", image) for image in IMAGES}
     services = {
         name: {"image": f"images.test/{image}", "volumes": [f"{name}:{IMAGES[image][1]}"]}
@@ -119,7 +124,7 @@ def test_only_elasticsearch_needs_stop(tmp_path, capsys):
     assert len(lines) == 34
     unexpected = {image: lines[name] for image, name in names.items() if IMAGES[image][0] not in lines[name]}
     assert unexpected == {}
-    assert [name for name, line in lines.items() if "NONE" in line] == ["elasticsearch"]
+    assert [name for name, line in lines.items() if "NONE" in line] == []
 
 
 def test_manual_lists_each_server_and_those_that_need_stop():

@@ -92,7 +92,7 @@ def test_mysql_is_copied_if_its_dump_would_not_be_exact(node):
 
 def test_dump_of_mysql_has_the_tables_of_other_engines_from_one_instant(node):
     """The tables are dumped in the order of their names, so the filler separates the other two."""
-    server = SqlServer(node, "mysql")
+    server = SqlServer(node, "mysql", options=["--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"])
     with server.serve():
         server.query(
             "CREATE DATABASE shop; USE shop; CREATE TABLE a SELECT 0 n;"

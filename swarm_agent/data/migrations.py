@@ -8,9 +8,9 @@ from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.stored.volume_records import BackupRepository, ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
+from swarm_agent.data.engine.steps import compute_deadline
 from swarm_agent.data.map import claims, data_map, managed
 from swarm_agent.data.operations import operations
-from swarm_agent.data.operations.steps import compute_deadline
 from swarm_agent.data.placement.update_volumes import lacks_volume
 
 _SUPERSEDED = "an operator has chosen another copy"

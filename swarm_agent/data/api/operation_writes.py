@@ -30,7 +30,9 @@ from swarm_agent.core.store import Group, Put, Store
 from swarm_agent.data.api.volume_views import LiveVolumes, StackMovedView, VolumeStartedView, show_backup
 from swarm_agent.data.backups.control import backups, state_backups, verification
 from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine.planning import ENABLE
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import planning, selection, stack_data
@@ -259,11 +261,11 @@ async def record_damage(backend: Leader, command: ReportBackupDamage) -> Respons
 
 async def read_backups(backend: Leader, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
     store = backend.store
-    planning.check_secrets(store, backup)
+    check_secrets(store, backup)
     volume = store.volumes.get(name)
     nodes = [n for n in store.nodes.all() if managed.is_ready(n) and "restic" in n.description.volume_tools]
     if not nodes:
-        raise FailedPrecondition(f"no ready node has restic: {planning.ENABLE}")
+        raise FailedPrecondition(f"no ready node has restic: {ENABLE}")
     # the owner already has the credentials, and a local repository may exist only there
     node = min(nodes, key=lambda n: (volume is None or n.id != volume.owner, n.role != "manager", n.id))
     step = VolumeStep(id=backend.new_id(), action="list-backups", volume=name, backup_of=name)

@@ -31,9 +31,9 @@ from swarm_agent.data.departures.model import (
     LeavingDraft,
     LeavingPlan,
 )
+from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.operations import arrival, operations
-from swarm_agent.data.operations.steps import RETRY, compute_retry_delay
 
 MAX_REASONS = 3  # in an obstacle
 RETRY_AFTER_STOP = MINUTE

@@ -43,9 +43,9 @@ from swarm_agent.data.departures.model import (
     LeavingDraft,
     LeavingPlan,
 )
+from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.map import claims, data_map, managed, other_copies, task_data
 from swarm_agent.data.operations import advice, operations
-from swarm_agent.data.operations.steps import RETRY, compute_retry_delay
 
 ANY_LOSS = 1 << 62
 RETRY_AFTER_CANCEL = 10 * MINUTE

@@ -24,11 +24,11 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import owners, standby_ranking, writes
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
-from swarm_agent.data.operations.steps import RETRY, compute_retry_delay
 from swarm_agent.data.placement import fit
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer

@@ -21,10 +21,10 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
+from swarm_agent.data.engine.steps import RULES
 from swarm_agent.data.failover import rules, standby_ranking
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import arrival
-from swarm_agent.data.operations.steps import RULES
 from swarm_agent.data.placement import fit
 
 STEPS = ("stop", "seal", "compare", "compare-source", "return")

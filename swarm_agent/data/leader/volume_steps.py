@@ -34,14 +34,16 @@ from swarm_agent.core.rpc.messages import Up, VolumeReports, VolumeSteps
 from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store, rehearsal
 from swarm_agent.data.backups.control import backups, dump_loads, outside_data, verification
 from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.control.credentials import read_secret
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine.steps import TRANSFERS, get_rule
 from swarm_agent.data.failover import owners, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
+from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import operations, surveys
-from swarm_agent.data.operations.planning import read_secret
-from swarm_agent.data.operations.steps import get_rule
 from swarm_agent.data.placement import fit
 
 log = logging.getLogger(__name__)
@@ -112,6 +114,79 @@ def _list_images(store: Store, names: Iterable[str]) -> dict[str, tuple[str, ...
 
 
 def _build_step(
+    store: Store, volume: ManagedVolume, operation: VolumeOperation, *, serves: bool
+) -> VolumeStep:
+    """Return the current step for its executor or, if it ``serves``, for the owner as a transfer's source."""
+    if not table.has_module(operation):
+        return _build_former_step(store, volume, operation, serves=serves)
+    name = operation.steps[0]
+    node_id = volume.owner if serves else operations.get_executor(volume, operation)
+    retain, protected = _list_needed_snapshots(store, volume, operation, node_id)
+    step = VolumeStep(
+        id=operations.make_step_id(volume, operation),
+        action="compare" if name == "compare-source" else name,
+        volume=volume.id,
+        host_path=managed.find_host_path(store, volume.id),
+        epoch=volume.epoch,
+        operation=operation.kind,
+        operation_id=operation.id,
+        replicated=volume.replicated,
+        snapshot=operation.snapshot,
+        retain=retain,
+        protected=protected if serves else (),
+        names=operation.group,
+        existing=operation.existing,
+        keep_as=operations.make_kept_name(volume, operation),
+        backup_id=operation.backup_id,
+        backup_of=operation.backup_of,
+        host_names=list_for_backup(store, volume) if name == "backup" else {},
+    )
+    if name in ("image", "fetch", "clone"):
+        step = _add_writer(store, step, node_id)
+    if name == "image":
+        step = replace(step, other_images=_list_images(store, [volume.id]))
+    if name == "check" and outside_data.is_supported(store, volume):
+        step = replace(step, inspects=True, container=managed.find_container(store, volume))
+    if name == "lookup":
+        step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(volume))
+    if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
+        step = replace(
+            add_credentials(store, step, operation.backup), container=managed.find_container(store, volume)
+        )
+    step = get_kind(volume, operation).build_step(store, volume, operation, step)
+    return _add_peer(store, volume, operation, step, serves=serves) if step.action in TRANSFERS else step
+
+
+def _list_needed_snapshots(
+    store: Store, volume: ManagedVolume, operation: VolumeOperation, node_id: str
+) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Return a step's ``retain`` and ``protected``."""
+    is_set = operation.steps[0] == "snapshot"
+    covered = list(filter(None, map(store.volumes.get, operation.group))) if is_set else [volume]
+    copies = [copy for member in covered for copy in member.copies]
+    running = (other for member in covered for other in member.operations)
+    protected = {number for other in running for number in (other.snapshot, other.parent)}
+    protected |= {copy.snapshot for copy in copies if copy.node_id == node_id}
+    retain = protected | {standby.snapshot for member in covered for standby in member.standbys}
+    retain |= {failover.snapshot for failover in map(returns.get_undoable, covered) if failover}
+    if is_set:  # a snapshot that the target has kept may be the only common parent
+        retain |= {copy.snapshot for copy in copies if copy.node_id == operation.target}
+    return tuple(sorted(retain - {0})), tuple(sorted(protected - {0}))
+
+
+def _add_peer(
+    store: Store, volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep, *, serves: bool
+) -> VolumeStep:
+    peer_id = operation.target if serves else volume.owner
+    peer = store.nodes.get(peer_id)
+    address = f"{peer.data_addr}:{peer.description.volume_port}" if peer else ""
+    is_final = step.action == "sync" or (serves and writes.is_final(store, volume, operation.snapshot))
+    return replace(
+        step, action="serve" if serves else "pull", peer=peer_id, peer_addr=address, final=is_final
+    )
+
+
+def _build_former_step(
     store: Store, volume: ManagedVolume, operation: VolumeOperation, *, serves: bool
 ) -> VolumeStep:
     name = operation.steps[0]

@@ -28,10 +28,12 @@ from swarm_agent.data.backups.control import backups, outside_data, verification
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
+from swarm_agent.data.engine.steps import compute_deadline, get_rule
 from swarm_agent.data.failover import owners, rules, standby_pools, writes
+from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import arrival
-from swarm_agent.data.operations.steps import compute_deadline, get_rule
 
 STEPS = {
     "move": ("check", "image", "copy", "stop", "seal", "sync", "activate"),
@@ -110,6 +112,8 @@ def apply_report(
     for operation in volume.operations:
         if report.id != make_step_id(volume, operation) or operation.done or operation.error:
             continue
+        if table.has_module(operation):
+            return get_kind(volume, operation).apply_report(view, volume, operation, node_id, report, now)
         executes = node_id == get_executor(volume, operation)
         if report.error and executes and (operation.kind, operation.steps[0]) == ("restore", "image"):
             return update(volume, replace(operation, done=True))  # the data matters even without an image

@@ -25,12 +25,15 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume, Volume
 from swarm_agent.core.objects.volumes import has_copy, is_directory, uses_volumes
 from swarm_agent.core.store import Change, Store
 from swarm_agent.data.backups.control import backups, verification
+from swarm_agent.data.engine import lockstep
+from swarm_agent.data.engine.steps import RETRY, compute_deadline
 from swarm_agent.data.failover import leasing, owners, replication, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_restored
+from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data
 from swarm_agent.data.operations import arrival, operations
 from swarm_agent.data.operations.policies import VolumePolicyPass
-from swarm_agent.data.operations.steps import RETRY, compute_deadline
 
 _GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task must change together
 _KEPT_SUFFIX = re.compile(r"\.kept-[a-z0-9]{8}(-pool)?")
@@ -157,7 +160,10 @@ def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
 def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member]) -> bool:
     """Make at most one change to the record; returns whether there was one."""
     if volume.operation is not None:
-        advanced = [_advance_group(tx, part) for part in _split_activation(tx, group)]
+        if table.has_module(volume.operation):
+            advanced = [lockstep.advance(tx, get_kind(volume, volume.operation), group)]
+        else:
+            advanced = [_advance_group(tx, part) for part in _split_activation(tx, group)]
         if any(advanced):
             return True
     if volume.operation is None and _is_obsolete(tx, volume):

@@ -6,57 +6,32 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
-from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound, UserError
+from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
-from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details, has_copy
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.data.backups.control import backups, dump_loads, state_backups, verification
+from swarm_agent.data.backups.control import backups, dump_loads, verification
+from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_followers, check_tool
 from swarm_agent.data.failover import rules, standby_ranking, writes
-from swarm_agent.data.map import data_map, followers, managed, node_ranking, other_copies, sharing
+from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import arrival, operations
 from swarm_agent.data.placement import fit
-
-ENABLE = "set swarm_agent_volumes to true and run the playbook swarm.cluster.site"
-FAILURE_MEMORY = 6 * 3600 * defaults.SECOND  # an older failure does not lengthen the delay of a retry
-
-
-def read_secret(view: View, name: str) -> bytes | None:
-    secret = next(view.secrets.by("name", name.lower()), None)
-    content = secret and view.contents.get(f"{secret.id}.{secret.number}")
-    return content.data if content else None
-
-
-def check_secrets(view: View, backup: BackupPolicy) -> None:
-    state_backups.check_secret_names(view, (backup.secret, backup.env_secret))
-    for name in filter(None, (backup.secret, backup.env_secret)):
-        if read_secret(view, name) is None:
-            raise FailedPrecondition(f"secret {name} not found: see docker secret ls for its full name")
-
-
-def check_tool(node: Node, tool: str) -> None:
-    host = node.description.hostname
-    if not managed.is_ready(node):
-        raise FailedPrecondition(f"node {host} is {node.status.state.word}")
-    if tool and tool not in node.description.volume_tools:
-        missing = "btrfs pool: see docs/failover.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
-        raise FailedPrecondition(f"node {host} has no {missing}")
 
 
 def _get_tool(volume: ManagedVolume) -> str:
@@ -68,52 +43,17 @@ def _has_tried_adoption(volume: ManagedVolume) -> bool:
     return "adopt" in volume.results and bool(volume.results["adopt"].steps)
 
 
-class VolumePlanner:
+class VolumePlanner(OperationPlanner):
     """Each ``plan_`` method returns the changed records, if any, or raises UserError."""
 
     def __init__(
         self, view: View, usage: ClusterUsage, now: int, id_: str, *, automatic: bool = False
     ) -> None:
+        super().__init__(view, usage, now, id_, automatic=automatic)
         self._view = view
         self._usage = usage
         self._now = now
         self._blank = VolumeOperation(id=id_, kind="", target="", automatic=automatic)
-
-    def load(self, name: str, source: str = "") -> ManagedVolume:
-        """The record of a volume, stored or new. ``source``: the node whose copy is meant."""
-        view = self._view
-        _check_writers(view, name)
-        evidence = ~PlaceEvidence.FORMER_CLAIM if source else PlaceEvidence.ANY
-        volume, nodes = view.volumes.get(name), data_map.list_owners(view, name, evidence)
-        hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
-        if not nodes:
-            raise NotFound(f"no node has a local volume named {name}: {managed.suggest_name(view, name)}")
-        if source and source not in nodes:
-            raise FailedPrecondition(
-                f"volume {name} is on {hosts}, not on {managed.get_hostname(view, source)}"
-            )
-        if not source and len(nodes) > 1:
-            raise InvalidSpec(f"volume {name} exists on {hosts}: choose one with --from")
-        return volume or self.create(name, source or nodes.pop())
-
-    def create(self, name: str, owner: str, epoch: int = 1) -> ManagedVolume:
-        return ManagedVolume(
-            id=name, owner=owner, hostname=managed.get_hostname(self._view, owner), epoch=epoch
-        )
-
-    def list_candidates(
-        self, name: str, tool: str, names: Sequence[str] = (), *, failed: str = ""
-    ) -> list[Node]:
-        """The nodes that have a tool and can run the group's tasks, best first, and ``failed`` last.
-
-        ``names``: the volumes to consider instead of the whole group.
-        """
-        view, usage, names = self._view, self._usage, names or data_map.list_group(self._view, name)
-        nodes = node_ranking.list_fitting(view, usage, names, tool)
-        users = data_map.list_group_users(view, names)
-        return node_ranking.rank_nodes(
-            view, usage, nodes, names, penalty=lambda n: (n.id == failed, fit.is_lacking(view, users, n))
-        )
 
     def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
         if volume.owner == target.id:
@@ -543,30 +483,7 @@ class VolumePlanner:
 def _check_movable(view: View, volume: ManagedVolume) -> None:
     if path := managed.find_host_path(view, volume.id):
         raise FailedPrecondition(f"host path {path} cannot be moved: back it up, and restore it with --node")
-    _check_followers(data_map.list_writers(view, volume.id), volume.id)
-
-
-def _check_followers(writers: list[VolumeUser], name: str) -> None:
-    for user in writers:
-        if not slot_volumes.is_tracked(user.service) and not defaults.is_job(user.service.spec):
-            why = "is global" if defaults.is_global(user.service.spec) else "ignores its volumes"
-            raise FailedPrecondition(
-                f"service {user.service.spec.name} {why}, so it would not follow volume {name}"
-            )
-
-
-def _check_writers(view: View, name: str) -> None:
-    writers = data_map.list_writers(view, name)
-    if sharing.allows_several(writers):
-        if split := sharing.find_split(view, name, writers):
-            raise FailedPrecondition(
-                f"volume {name} has no single current copy: {split}; see swarmctl doctor"
-            )
-    elif len(writers) > 1 and not sharing.is_shared_without_labels(view, name, writers):
-        names = ", ".join(user.name for user in writers[:10])
-        raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
-    else:
-        _check_followers(writers, name)
+    check_followers(data_map.list_writers(view, volume.id), volume.id)
 
 
 def _check_path_known(view: View, name: str) -> None:

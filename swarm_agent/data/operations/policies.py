@@ -18,12 +18,12 @@ from swarm_agent.core.store import rehearsal
 from swarm_agent.data.backups.control import backup_first, backups, first_backups, verification
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import lookups, new_volumes
+from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import returns, rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
-from swarm_agent.data.operations.steps import RETRY, compute_retry_delay
 
 RETRY_AFTER_STOP = 10 * MINUTE  # each attempt interrupts the service
 

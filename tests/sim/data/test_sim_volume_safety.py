@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.data.backups.restore import lookups, restores
+from swarm_agent.data.engine.steps import RULES
 from swarm_agent.data.map import managed
 from swarm_agent.data.operations import operations, ownership, planning
-from swarm_agent.data.operations.steps import RULES
 from tests.lib.fake_engine import _message
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_host import ApiError

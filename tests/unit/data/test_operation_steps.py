@@ -13,8 +13,9 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeStandby,
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.engine import steps
 from swarm_agent.data.leader.volume_steps import list_steps
-from swarm_agent.data.operations import operations, steps
+from swarm_agent.data.operations import operations
 from tests.lib.data_world import BACKUP, NOW, POLICY, keep, operate, repository, result
 
 

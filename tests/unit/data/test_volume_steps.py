@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import NodeState, TaskState
+from swarm_agent.data.engine import steps
 from swarm_agent.data.failover import returns
 from swarm_agent.data.findings import managed_volumes
 from swarm_agent.data.leader.volume_steps import list_steps
-from swarm_agent.data.operations import operations, steps
+from swarm_agent.data.operations import operations
 from tests.unit.data.test_managed_volumes import AUTOMATIC, MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
 

@@ -243,3 +243,7 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     @property
     def operation(self) -> VolumeOperation | None:
         return next((op for op in self.operations if op.kind != "replicate"), None)
+
+    @property
+    def replications(self) -> tuple[VolumeOperation, ...]:
+        return tuple(op for op in self.operations if op.kind == "replicate")

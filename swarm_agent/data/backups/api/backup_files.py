@@ -26,10 +26,10 @@ from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeStep
 from swarm_agent.data.api.operation_writes import complete_backup
 from swarm_agent.data.api.volume_operations import parse_backup_id, parse_list_backups
 from swarm_agent.data.backups.control import verification
+from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.leader.volume_steps import add_credentials
 from swarm_agent.data.map import managed
 from swarm_agent.data.node.volume_support import FOLDER
-from swarm_agent.data.operations import planning
 
 if TYPE_CHECKING:
     from swarm_agent.data.backups.node.backup_files import BackupEntry, BackupReader
@@ -116,7 +116,7 @@ async def _open(
     store = backend.store
     path, wanted = _parse_path(request), parse_backup_id(request.query.get("backup")) or "latest"
     policy = complete_backup(store, (await parse_list_backups(backend, request, name)).backup, name)
-    planning.check_secrets(store, policy)
+    check_secrets(store, policy)
     step = add_credentials(store, VolumeStep(id="", action="", volume=name), policy)
     damage = ReportBackupDamage(name, policy.repository, since=backend.manager.replica.now())
     try:

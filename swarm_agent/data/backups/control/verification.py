@@ -27,8 +27,8 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import backups, dump_loads
 from swarm_agent.data.backups.control import health as backup_health
+from swarm_agent.data.engine.steps import compute_deadline
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations.steps import compute_deadline
 
 LATEST = "latest"
 CANCELLED = "cancelled"

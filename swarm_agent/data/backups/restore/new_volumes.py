@@ -12,11 +12,13 @@ from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy, is_shared
+from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine.planning import ENABLE
 from swarm_agent.data.map import claims, data_map, managed, node_ranking
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.operations import operations
-from swarm_agent.data.operations.planning import ENABLE, VolumePlanner, check_secrets
+from swarm_agent.data.operations.planning import VolumePlanner
 
 RETRY = 30 * SECOND  # while the repository cannot be read
 

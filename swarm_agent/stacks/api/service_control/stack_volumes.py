@@ -30,9 +30,9 @@ from swarm_agent.core.objects.spec.project_files import DATA_INFIX
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.store import Store
+from swarm_agent.data.engine.planning import check_tool
 from swarm_agent.data.map import data_map, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
-from swarm_agent.data.operations import planning
 
 
 class OwnVolumeView(ApiAnswer, frozen=True, kw_only=True):
@@ -150,7 +150,7 @@ def _describe(store: Store, name: str, nodes: list[Node]) -> OwnVolumeView:
     obstacle, volume = "", store.volumes.get(name)
     try:
         for node in nodes:
-            planning.check_tool(node, "")
+            check_tool(node, "")
     except FailedPrecondition as err:
         obstacle = str(err)
     return OwnVolumeView(

@@ -10,6 +10,7 @@ from swarm_agent.core.system.backoff import compute_backoff
 
 RETRY = 15 * SECOND  # after the first failure
 MAX_DOUBLINGS = 3
+TRANSFERS = ("copy", "sync")
 SLOWEST_RATE = 5_000_000  # bytes per second
 
 

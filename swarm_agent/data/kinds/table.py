@@ -1,0 +1,18 @@
+"""Finds the kind of a stored operation. Pure."""
+
+from __future__ import annotations
+
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.data.engine.kind import OperationKind
+
+_KINDS: dict[str, OperationKind] = {}
+
+
+def get_kind(_volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:
+    """Return the kind of one of ``volume.operations``, or of its result."""
+    return _KINDS[operation.kind]
+
+
+def has_module(operation: VolumeOperation) -> bool:
+    """Return whether the engine runs this kind yet."""
+    return operation.kind in _KINDS

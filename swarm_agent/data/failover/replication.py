@@ -18,14 +18,15 @@ from msgspec.structs import replace
 from swarm_agent.core.control.impairment import is_shutting_down
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import owners, standby_ranking, writes
+from swarm_agent.data.kinds.replicate import plan_replication
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -35,30 +36,6 @@ STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
 URGENT_RETRY = 2 * SECOND  # at least, from a failure to the attempt to send a last snapshot
 MAX_FAILURES = 4  # consecutive ones, after which a standby is replaced; two once max-loss is exceeded
 MAX_REPLACEMENTS = 3  # if that many fail too, the owner is the likely cause
-
-
-def advance(tx: Transaction, volume: ManagedVolume) -> bool:
-    """End the current step of at most one of the volume's replications. Returns whether there was one."""
-    store = tx.view.base
-    for operation in (o for o in volume.operations if o.kind == "replicate"):
-        names = operation.group or (volume.id,)
-        volumes = filter(None, map(tx.view.volumes.get, names))
-        members = [(v, o) for v in volumes for o in v.operations if o.id == operation.id]
-        error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
-        if len(members) < len(names):  # another operation has displaced it on one volume
-            changed = [operations.drop(*member) for member in members]
-        elif error:
-            changed = [operations.abort(store, *member, error, tx.now) for member in members]
-        elif all(other.done for _, other in members):
-            changed = [operations.advance(store, *member, tx.now) for member in members]
-        else:
-            if operation.deadline > tx.now:
-                tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), operation.deadline)
-            continue
-        for member in changed:
-            tx.put(member)
-        return True
-    return False
 
 
 def compute_due_time(standby: VolumeStandby, interval: int, *, current: bool) -> int:
@@ -184,13 +161,8 @@ class ReplicationPass:
         elif unit[0].replicated and is_shutting_down(tx.view.nodes.get(node_id)):
             return  # after an attempt, a former owner would stay the standby for STANDBY_TIMEOUT
         if self._is_due(due):
-            operation = VolumeOperation(id=tx.new_id(), kind="replicate", target=node_id, automatic=True)
-            if len(unit) > 1:
-                operation = replace(
-                    operation, steps=("snapshot", "copy"), **operations.plan_set(unit, tx.now)
-                )
-            for volume in unit:
-                tx.put(operations.begin(volume, operation, tx.now))
+            for volume in plan_replication(unit, node_id, tx.new_id(), tx.now):
+                tx.put(volume)
 
 
 def _list_standby_ids(unit: list[ManagedVolume]) -> list[str]:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.data.engine.kind import OperationKind
+from swarm_agent.data.kinds.replicate import REPLICATE
 
-_KINDS: dict[str, OperationKind] = {}
+_KINDS: dict[str, OperationKind] = {
+    REPLICATE.name: REPLICATE,
+}
 
 
 def get_kind(_volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:

@@ -7,14 +7,15 @@ from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.volume_records import VolumeStandby
-from swarm_agent.data.failover import replication, standby_ranking
+from swarm_agent.data.failover import standby_ranking
 from swarm_agent.data.failover.replication import ReplicationPass, compute_due_time
+from swarm_agent.data.kinds import replicate
 from swarm_agent.data.map import data_map
 from swarm_agent.data.operations.planning import VolumePlanner
 from tests.lib.data_world import GROUP, NOW, STANDBYS, keep, operate, result
 
 
-def replicate(world, name="a"):
+def run_replication(world, name="a"):
     """Return a volume's record after one pass."""
     tx = Transaction(world.store, world.controllers.memory, world.now, world.id)
     planner = VolumePlanner(tx.view, tx.usage, tx.now, "op")
@@ -23,7 +24,7 @@ def replicate(world, name="a"):
 
 
 def choose(world):
-    return [standby.node_id for standby in replicate(world).standbys]
+    return [standby.node_id for standby in run_replication(world).standbys]
 
 
 def protect(world, labels=GROUP, age_s=0, **fields):
@@ -73,7 +74,7 @@ def test_unsuitable_standby_stays_until_its_successor_has_a_snapshot(world, snap
     world.place("db", "a", "n1", STANDBYS, where="!=n2")
     world.record("a", "n1", {"n2": 5, "n3": snapshot})
     assert choose(world) == standbys
-    assert [copy.node_id for copy in replicate(world).copies] == left
+    assert [copy.node_id for copy in run_replication(world).copies] == left
 
 
 def test_last_owner_is_preferred_unless_its_pool_is_nearly_full(world):
@@ -89,7 +90,7 @@ def test_last_owner_is_preferred_unless_its_pool_is_nearly_full(world):
 @pytest.mark.parametrize(("age_s", "epoch", "count"), [(14, 1, 0), (15, 1, 1), (0, 0, 1)])
 def test_replication_begins_after_the_interval_or_for_a_new_history(world, age_s, epoch, count):
     protect(world, age_s=age_s, epoch=epoch)
-    assert len(replicate(world).operations) == count
+    assert len(run_replication(world).operations) == count
 
 
 @pytest.mark.parametrize(("failures", "delay_s"), [(1, 15), (2, 30), (9, 120)])
@@ -102,13 +103,13 @@ def test_group_is_replicated_as_one_set_or_not_at_all(world):
     world.place("db", "a b", "n1", GROUP)
     for name in "ab":
         world.record(name, "n1", {"n2": 5})
-    (operation,) = replicate(world, "b").operations
+    (operation,) = run_replication(world, "b").operations
     assert (operation.group, operation.target, operation.automatic) == (("a", "b"), "n2", True)
     world.describe("n1", volumes=("a",))
-    assert replicate(world).operations == ()
+    assert run_replication(world).operations == ()
     world.report("b", "n1")
     world.write(replace(world.store.volumes.get("b"), operations=operate("prune", "n1")))
-    assert replicate(world).operations == ()
+    assert run_replication(world).operations == ()
 
 
 @pytest.mark.parametrize(
@@ -148,7 +149,7 @@ def test_set_is_confirmed_for_all_its_volumes_or_for_none(world, other, state):
         operations=() if other is None else operate("replicate", "n2", **other, **fields),
     )
     changes = []
-    delay = world.transact(lambda tx: changes.append(replication.advance(tx, world.volume())))
+    delay = world.transact(lambda tx: changes.append(replicate.advance(tx, world.volume())))
     assert (changes, delay) == (([False], SECOND) if state[0] else ([True], None))
     assert {
         (len(v.operations), v.standbys[0].snapshot, v.standbys[0].error) for v in world.store.volumes.all()
@@ -160,4 +161,4 @@ def test_volume_outside_the_owners_pool_does_not_hold_up_its_group(world, other)
     world.declare("db", "a b", STANDBYS)
     world.record("a", "n1", {"n2": 5})
     world.record("b", **other)
-    assert [one.group for one in replicate(world).operations] == [()]
+    assert [one.group for one in run_replication(world).operations] == [()]

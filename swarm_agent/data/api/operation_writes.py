@@ -33,6 +33,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import planning, selection, stack_data
@@ -138,8 +139,8 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
                 state_backups.check_key_removal(store, complete_backup(store, None, name), writers)
             return changed
         case "prune":
-            return planner.plan_prune(
-                store.volumes.get(name) or load_exactly(planner, name), node_id, force=force
+            return plan_prune(
+                planner, store.volumes.get(name) or load_exactly(planner, name), node_id, force=force
             )
         case "remove":
             source = resolve(store, Node, command.source).id if command.source else ""

@@ -332,23 +332,6 @@ class VolumePlanner(OperationPlanner):
         check_tool(owner, "")
         return steps
 
-    def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
-        self._check_source(volume, "")  # otherwise a kept copy may be the only one
-        copies = [copy for copy in volume.copies if node_id in ("", copy.node_id)]
-        if not node_id:  # the leftovers on a node that is down must not block the rest
-            copies = [c for c in copies if c.id or not lost_node(self._view.nodes.get(c.node_id))]
-        pruned = [copy for copy in copies if force or operations.is_superseded(copy)]
-        if error := managed.find_copy_user(self._view, volume, pruned):
-            raise FailedPrecondition(error)
-        if copies and not pruned:
-            names = ", ".join(
-                f"{c.name or 'a snapshot'} on {managed.get_hostname(self._view, c.node_id)}" for c in copies
-            )
-            raise FailedPrecondition(
-                f"{names} may have data that the current copy lacks: pass --force to delete it"
-            )
-        return self._begin_on_each(volume, "prune", [copy.node_id for copy in pruned], force=force)
-
     def plan_removal(self, volume: ManagedVolume, *, force: bool) -> list[ManagedVolume]:
         users = [user.name for user in data_map.list_users(self._view, volume.id)]
         users = users or [task.name for task in managed.list_tasks(self._view, volume)]

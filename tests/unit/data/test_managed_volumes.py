@@ -14,6 +14,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.operations import admission, operations, selection
 from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.diagnostics.findings import what_if
@@ -200,7 +201,7 @@ def test_operator_can_choose_another_copy_of_a_deleted_volume(swarm, labels, nod
     swarm.start(labels)
     assert swarm.hosts() == []
     with pytest.raises(UserError, match="missing on node n2"):
-        swarm.planner.plan_prune(swarm.volume, "", force=True)
+        plan_prune(swarm.planner, swarm.volume, "", force=True)
     if labels is REPLICATED:
         with pytest.raises(UserError, match="may have the last copy"):
             swarm.use(node, allow_empty=True)

@@ -13,6 +13,7 @@ from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.operations import planning
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import PREFER
@@ -43,14 +44,14 @@ def test_prune_keeps_the_last_copy(swarm, labels, removed):
         assert "an older copy is kept on n1; to go back: swarmctl volume use data n1" in swarm.warnings()
     assert swarm.hosts() == ["n2"]
     with pytest.raises(UserError, match="data on n1 may have data that the current copy lacks"):
-        swarm.planner.plan_prune(swarm.volume, "", force=False)
+        plan_prune(swarm.planner, swarm.volume, "", force=False)
 
 
 def test_prune_ends_when_the_owners_copy_is_deleted(swarm):
     swarm.start()
     swarm.move("n2")
     swarm.undeploy()
-    swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
+    swarm.write(*plan_prune(swarm.planner, swarm.volume, "", force=False))
     swarm.report("n2", volumes=())
     assert "missing on node n2" in swarm.volume.results["prune"].error
 

@@ -9,6 +9,7 @@ from swarm_agent.core.dispatcher.assignments import assignment
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.data import migrations
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.map import claims
 from swarm_agent.data.operations import operations, selection
 from swarm_agent.wiring.dispatcher import DISPATCHER
@@ -143,7 +144,7 @@ def test_choice_that_an_earlier_release_has_not_applied_is_completed(swarm, labe
 def test_unapplied_choice_ends_a_running_operation(swarm):
     swarm.start(MOVES)
     swarm.move("n3")
-    swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
+    swarm.write(*plan_prune(swarm.planner, swarm.volume, "", force=False))
     point_claim_at(swarm, "n2", pending=True, confirmed=False)
     assert swarm.volume.results["prune"].error == "an operator has chosen another copy"
     swarm.advance(60)
@@ -153,7 +154,7 @@ def test_unapplied_choice_ends_a_running_operation(swarm):
 def test_step_of_an_earlier_release_gets_a_deadline(swarm):
     swarm.start(MOVES)
     swarm.move("n3")
-    swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
+    swarm.write(*plan_prune(swarm.planner, swarm.volume, "", force=False))
     begun = swarm.volume.operation
     old = operations.update(swarm.volume, replace(begun, deadline=0))
     converted = migrations.convert_deadlines(swarm.store, old, begun.started_at + 7)

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.map.managed import find_backup
 from swarm_agent.data.operations import planning, selection
 from tests.lib.data_world import BACKUP, MOVES, STANDBYS, keep, operate
@@ -93,10 +94,10 @@ def test_prune_deletes_diverged_copies_only_by_force(world):
         "a", "n1", copies=(keep("n2", reason="diverged"), keep("n3"), keep("n4", "", "partial"))
     )
     for force, nodes in ((False, ["n3"]), (True, ["n2", "n3"])):
-        operation = plan(world).plan_prune(volume, "", force=force)[0].operation
+        operation = plan_prune(plan(world), volume, "", force=force)[0].operation
         assert [operation.target, *operation.remaining] == nodes
     with refused("a on n2 may have data"):
-        plan(world).plan_prune(volume, "n2", force=False)
+        plan_prune(plan(world), volume, "n2", force=False)
 
 
 def test_removal_deletes_the_current_copy_last(world):

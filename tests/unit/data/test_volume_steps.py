@@ -9,6 +9,7 @@ from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.data.engine import steps
 from swarm_agent.data.failover import returns
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations import operations
 from tests.unit.data.test_managed_volumes import AUTOMATIC, MOVES, REPLICATED, ManagedSwarm, label
@@ -124,7 +125,7 @@ def test_failed_failovers_back_off_and_record_no_absent_copy(swarm):
 def test_hung_prune_blocks_neither_replication_nor_failover(swarm):
     swarm.start(AUTOMATIC)
     swarm.move("n3")
-    swarm.write(*swarm.planner.plan_prune(swarm.volume, "n1", force=False))
+    swarm.write(*plan_prune(swarm.planner, swarm.volume, "n1", force=False))
     swarm.advance(60)
     assert sorted(operation.kind for operation in swarm.volume.operations) == ["prune", "replicate"]
     lose_owner(swarm)

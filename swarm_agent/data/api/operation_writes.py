@@ -34,6 +34,7 @@ from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
 from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import planning, selection, stack_data
@@ -144,7 +145,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             )
         case "remove":
             source = resolve(store, Node, command.source).id if command.source else ""
-            return planner.plan_removal(load_exactly(planner, name, source), force=force)
+            return plan_removal(planner, load_exactly(planner, name, source), force=force)
         case "cancel":
             return planner.plan_cancellation(name, force=force)
     raise InvalidSpec(f"unknown operation on a volume: {command.operation}")

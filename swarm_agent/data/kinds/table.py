@@ -5,10 +5,12 @@ from __future__ import annotations
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.kinds.prune import PRUNE
+from swarm_agent.data.kinds.remove import REMOVE
 from swarm_agent.data.kinds.replicate import REPLICATE
 
 _KINDS: dict[str, OperationKind] = {
     PRUNE.name: PRUNE,
+    REMOVE.name: REMOVE,
     REPLICATE.name: REPLICATE,
 }
 

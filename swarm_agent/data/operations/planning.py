@@ -6,7 +6,7 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Mapping
 
 from msgspec.structs import replace
 
@@ -332,20 +332,6 @@ class VolumePlanner(OperationPlanner):
         check_tool(owner, "")
         return steps
 
-    def plan_removal(self, volume: ManagedVolume, *, force: bool) -> list[ManagedVolume]:
-        users = [user.name for user in data_map.list_users(self._view, volume.id)]
-        users = users or [task.name for task in managed.list_tasks(self._view, volume)]
-        if users:
-            raise FailedPrecondition(f"volume {volume.id} is in use by {', '.join(users)}")
-        if not force:
-            raise FailedPrecondition(
-                f"this deletes volume {volume.id} with its standbys and kept copies: pass --force"
-            )
-        others = {c.node_id for c in volume.copies} | {s.node_id for s in volume.standbys}
-        nodes = [*sorted(others - {volume.owner}), volume.owner]
-        begun = self._begin_on_each(volume, "remove", nodes, force=True)
-        return begun or [operations.finish(volume, replace(self._blank, kind="remove"), self._now)]
-
     def plan_cancellation(self, name: str, *, force: bool) -> list[ManagedVolume]:
         volume = self._view.volumes.get(name) or self.load(name)
         operation = volume.operation
@@ -374,17 +360,6 @@ class VolumePlanner(OperationPlanner):
         if last and last.error and self._now < last.finished_at + FAILURE_MEMORY:
             operation = replace(operation, failures=last.failures + 1)
         return operations.begin(volume, operation, self._now)
-
-    def _begin_on_each(
-        self, volume: ManagedVolume, kind: str, node_ids: Iterable[str], *, force: bool
-    ) -> list[ManagedVolume]:
-        nodes = list(filter(None, map(self._view.nodes.get, dict.fromkeys(node_ids))))
-        if not nodes:
-            return []
-        for node in nodes:
-            check_tool(node, "")
-        remaining = tuple(node.id for node in nodes[1:])
-        return [self._begin(volume, kind=kind, target=nodes[0].id, remaining=remaining, forced=force)]
 
     def _is_unclaimed_copy(self, name: str, node: Node) -> bool:
         return not data_map.list_owners(self._view, name, PlaceEvidence.STORED) and has_copy(node, name)

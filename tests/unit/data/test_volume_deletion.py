@@ -14,6 +14,7 @@ from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.operations import planning
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import PREFER
@@ -123,7 +124,7 @@ def test_claim_of_a_removed_service_does_not_override_a_later_one(swarm):
 
 
 def test_removed_volume_starts_empty(pruned):
-    pruned.write(*pruned.planner.plan_removal(pruned.volume, force=True))
+    pruned.write(*plan_removal(pruned.planner, pruned.volume, force=True))
     pruned.complete()
     assert not len(pruned.store.volume_claims)
     start_without_backups(pruned)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.map.managed import find_backup
 from swarm_agent.data.operations import planning, selection
 from tests.lib.data_world import BACKUP, MOVES, STANDBYS, keep, operate
@@ -103,12 +104,12 @@ def test_prune_deletes_diverged_copies_only_by_force(world):
 def test_removal_deletes_the_current_copy_last(world):
     volume = world.record("a", "n1", {"n3": 5}, copies=(keep("n1", "a.kept"), keep("n2")))
     with refused("pass --force"):
-        plan(world).plan_removal(volume, force=False)
-    operation = plan(world).plan_removal(volume, force=True)[0].operation
+        plan_removal(plan(world), volume, force=False)
+    operation = plan_removal(plan(world), volume, force=True)[0].operation
     assert (operation.target, operation.remaining, operation.forced) == ("n2", ("n3", "n1"), True)
     world.declare("db", "a")
     with refused("in use by db"):
-        plan(world).plan_removal(volume, force=True)
+        plan_removal(plan(world), volume, force=True)
 
 
 def test_installation_is_cancelled_only_by_force_on_a_lost_node(world):

@@ -12,7 +12,7 @@ import time
 import pytest
 
 from devtools.hosts.images import tutorial
-from swarm_agent.data.operations.operations import STEPS
+from swarm_agent.data.kinds.move import MOVE
 from tests.cluster.network.lab import ROOT, side_by_side
 from tests.cluster.network.lab import until as poll
 from tests.cluster.swarm_lab import SHELL, swarm_lab
@@ -195,7 +195,7 @@ def test_move_drain_and_prune(shop):
 def test_no_acknowledged_row_is_lost_in_interrupted_moves(shop):
     lab = shop.lab
     source, target = shop.verify()
-    for number, (step, role) in enumerate(itertools.product(STEPS["move"], ("source", "target", "leader"))):
+    for number, (step, role) in enumerate(itertools.product(MOVE.steps, ("source", "target", "leader"))):
         leader = lab.leader()
         victim = {"source": source, "target": target, "leader": leader}[role]
         shop.move_until(step, target, leader)

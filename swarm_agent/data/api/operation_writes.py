@@ -33,6 +33,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
@@ -124,7 +125,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             source = resolve(store, Node, command.source).id if command.source else ""
             volume = store.volumes.get(name)
             arrived = volume is not None and volume.owner == node_id  # a repeated request
-            moved = planner.plan_move(planner.load(name, "" if arrived else source), node)
+            moved = plan_move(planner, planner.load(name, "" if arrived else source), node)
             selection.check_directories(store, moved)
             return moved
         case "failover":

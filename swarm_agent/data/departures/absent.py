@@ -32,8 +32,10 @@ from swarm_agent.data.departures.model import (
     LeavingPlan,
 )
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
+from swarm_agent.data.kinds import arrival
+from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.map import data_map, managed, other_copies
-from swarm_agent.data.operations import arrival, operations
+from swarm_agent.data.operations import operations
 
 MAX_REASONS = 3  # in an obstacle
 RETRY_AFTER_STOP = MINUTE
@@ -246,7 +248,7 @@ class _AbsentNode(LeavingDraft):
         planner, members = self._scope.planner(), dict[str, ManagedVolume]()
         for name in names:
             if name not in members:
-                moved = planner.plan_move(planner.load(name, self._node.id), target)
+                moved = plan_move(planner, planner.load(name, self._node.id), target)
                 members |= {volume.id: volume for volume in moved if volume.id not in self._planned}
         if any(volume.replicated for volume in members.values()) and (
             full := target.get_condition(VOLUME_POOL)

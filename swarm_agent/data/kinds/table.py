@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.data.engine.kind import OperationKind
+from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.kinds.prune import PRUNE
 from swarm_agent.data.kinds.remove import REMOVE
 from swarm_agent.data.kinds.replicate import REPLICATE
+from swarm_agent.data.kinds.undo import UNDO
 
 _KINDS: dict[str, OperationKind] = {
+    MOVE.name: MOVE,
     PRUNE.name: PRUNE,
     REMOVE.name: REMOVE,
     REPLICATE.name: REPLICATE,
 }
 
 
-def get_kind(_volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:
+def get_kind(volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:
     """Return the kind of one of ``volume.operations``, or of its result."""
-    return _KINDS[operation.kind]
+    return UNDO if undo.is_return(volume, operation) else _KINDS[operation.kind]
 
 
 def has_module(operation: VolumeOperation) -> bool:

@@ -37,9 +37,9 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import read_secret
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.steps import TRANSFERS, get_rule
-from swarm_agent.data.failover import owners, returns, standby_pools, writes
+from swarm_agent.data.failover import owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
-from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds import table, undo
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
@@ -168,7 +168,7 @@ def _list_needed_snapshots(
     protected = {number for other in running for number in (other.snapshot, other.parent)}
     protected |= {copy.snapshot for copy in copies if copy.node_id == node_id}
     retain = protected | {standby.snapshot for member in covered for standby in member.standbys}
-    retain |= {failover.snapshot for failover in map(returns.get_undoable, covered) if failover}
+    retain |= {failover.snapshot for failover in map(undo.get_undoable, covered) if failover}
     if is_set:  # a snapshot that the target has kept may be the only common parent
         retain |= {copy.snapshot for copy in copies if copy.node_id == operation.target}
     return tuple(sorted(retain - {0})), tuple(sorted(protected - {0}))
@@ -194,7 +194,7 @@ def _build_former_step(
     running = {n for v in covered for o in v.operations for n in (o.snapshot, o.parent)}
     retain = running | {s.snapshot for v in covered for s in v.standbys}
     node_id = volume.owner if serves else operations.get_executor(volume, operation)
-    retain |= {failover.snapshot for failover in map(returns.get_undoable, covered) if failover}
+    retain |= {failover.snapshot for failover in map(undo.get_undoable, covered) if failover}
     kept = {copy.snapshot for v in covered for copy in v.copies if copy.node_id == node_id}
     if name == "snapshot":  # a snapshot that the target has kept may be the only common parent
         retain |= {copy.snapshot for v in covered for copy in v.copies if copy.node_id == operation.target}

@@ -39,7 +39,8 @@ from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
 from swarm_agent.data.backups.control import backups, replacements
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.failover import owners, returns, rules, standby_ranking, writes
+from swarm_agent.data.failover import owners, rules, standby_ranking, writes
+from swarm_agent.data.kinds import undo
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.placement import fit
@@ -130,7 +131,7 @@ def describe_failed_start(view: View, volume: ManagedVolume) -> str:
         revision = view.revisions.get(user.service.revision_id)
         if revision is None or not (cause := _describe_rejection(view, user, owner)):
             continue
-        if failover and revision.created_at <= failover.finished_at and returns.is_latest(volume, failover):
+        if failover and revision.created_at <= failover.finished_at and undo.is_latest(volume, failover):
             remedy = _format_escape(view, volume, view.nodes.all()) or _describe_return(view, failover)
             failure = _describe_failed_return(volume)
             return f'volume "{volume.id}" has failed over to {volume.hostname}, but {cause}{failure}{remedy}'
@@ -161,7 +162,7 @@ def _describe_failed_return(volume: ManagedVolume) -> str:
     last = volume.results.get("move")
     return (
         f", and its return has failed ({last.error.split(';')[0]})"
-        if last and returns.is_return(volume, last)
+        if last and undo.is_return(volume, last)
         else ""
     )
 

@@ -30,10 +30,9 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
 from swarm_agent.data.engine.steps import compute_deadline, get_rule
 from swarm_agent.data.failover import owners, rules, standby_pools, writes
-from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds import arrival, table
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import arrival
 
 STEPS = {
     "move": ("check", "image", "copy", "stop", "seal", "sync", "activate"),

@@ -27,12 +27,12 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.data.backups.control import backups, verification
 from swarm_agent.data.engine import lockstep
 from swarm_agent.data.engine.steps import RETRY, compute_deadline
-from swarm_agent.data.failover import leasing, owners, returns, standby_pools, writes
+from swarm_agent.data.failover import leasing, owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_restored
-from swarm_agent.data.kinds import replicate, table
+from swarm_agent.data.kinds import arrival, replicate, table, undo
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data
-from swarm_agent.data.operations import arrival, operations
+from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.policies import VolumePolicyPass
 
 _GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task must change together
@@ -176,7 +176,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         if node_id := task_data.find_successor(store, changed):
             changed = operations.switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
-        changed = returns.forget_source(store, changed)
+        changed = undo.forget_source(store, changed)
     if volume.operation is None or operations.has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
@@ -307,8 +307,8 @@ def _restore_host_names(tx: Transaction, volume: ManagedVolume, operation: Volum
 def _end_step(tx: Transaction, members: list[Member], error: str) -> list[ManagedVolume]:
     """The records after the current step. A moved task that never started goes back to the source."""
     store, step = tx.view.base, members[0][1].steps[0]
-    if step == "return" and returns.is_return(*members[0]):
-        error = error or max(returns.describe_obstacle(store, *member) for member in members)
+    if step == "return" and undo.is_return(*members[0]):
+        error = error or max(undo.describe_obstacle(store, *member) for member in members)
         if not error:
             return [operations.undo_failover(store, *member, tx.now) for member in members]
     elif step == "return" or (step == "start" and error):

@@ -25,12 +25,12 @@ from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.backups.control import backups, dump_loads, verification
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_followers, check_tool
+from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_tool
 from swarm_agent.data.failover import rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
-from swarm_agent.data.operations import arrival, operations
+from swarm_agent.data.operations import operations
 from swarm_agent.data.placement import fit
 
 
@@ -54,47 +54,6 @@ class VolumePlanner(OperationPlanner):
         self._usage = usage
         self._now = now
         self._blank = VolumeOperation(id=id_, kind="", target="", automatic=automatic)
-
-    def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
-        if volume.owner == target.id:
-            self._check_idle(volume)
-            return []
-        changed = []
-        group = followers.list_moving(self._view, volume, target, self.load)
-        for other in filter(None, map(self._view.volumes.get, data_map.list_group(self._view, volume.id))):
-            self._check_idle(other)  # also a new one, which is being created on the source
-        fields: dict[str, object] = {"kind": "move", "target": target.id}
-        running = any(
-            task.ready for member in group for task in arrival.list_writer_tasks(self._view, member)
-        )
-        if running:
-            fields |= {"steps": (*operations.STEPS["move"], "start"), "source": volume.owner}
-        for member in group:
-            _check_movable(self._view, member)
-            self._check_source(member, _get_tool(member))
-            self._check_plain(member)
-            self._check_target(member, target, _get_tool(member))
-            existing = self._classify_existing(member, target)
-            if existing == "fail" and has_copy(target, member.id):
-                raise FailedPrecondition(_describe_namesake(self._view, member.id, target))
-            changed.append(self._begin(member, existing=existing, **fields))
-        users = data_map.list_group_users(self._view, [member.id for member in group])
-        if misfit := self._describe_refusal(users, target):
-            raise FailedPrecondition(misfit)
-        return changed
-
-    def plan_evacuation(self, volume: ManagedVolume) -> list[ManagedVolume]:
-        """A move to the best node that accepts it. The target of a move that has just failed comes last."""
-        self._check_source(volume, _get_tool(volume))
-        last = volume.results.get("move")
-        failed = last.target if last and last.error else ""
-        error = FailedPrecondition(f"no other active node has {_get_tool(volume)} and can run its tasks")
-        for node in self.list_candidates(volume.id, _get_tool(volume), failed=failed):
-            try:
-                return self.plan_move(volume, node)
-            except FailedPrecondition as err:
-                error = err
-        raise error
 
     def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
         """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
@@ -438,12 +397,6 @@ class VolumePlanner(OperationPlanner):
             )
 
 
-def _check_movable(view: View, volume: ManagedVolume) -> None:
-    if path := managed.find_host_path(view, volume.id):
-        raise FailedPrecondition(f"host path {path} cannot be moved: back it up, and restore it with --node")
-    check_followers(data_map.list_writers(view, volume.id), volume.id)
-
-
 def _check_path_known(view: View, name: str) -> None:
     """Only a service's label has the directory. Without it, a restore would fill a Docker volume instead."""
     if is_path_volume(name) and not managed.find_host_path(view, name):
@@ -451,19 +404,3 @@ def _check_path_known(view: View, name: str) -> None:
             f"{name} is a host path, and no service backs it up. Deploy its stack with 0 replicas first, or "
             "restore it as another volume with --backup-of"
         )
-
-
-def _describe_namesake(view: View, name: str, node: Node) -> str:
-    """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
-    host = node.description.hostname
-    if node.id in other_copies.list_nodes(view, name, "left"):
-        return (
-            f"node {host} has earlier data of volume {name}, which the current copy lacks. Choose another "
-            f"node, or return to that data with swarmctl volume use {name} {host}"
-        )
-    has_moved = (volume := view.volumes.get(name)) is not None and volume.epoch > 1
-    doubt = ", or an earlier copy that the swarm has not recorded" if has_moved else ""
-    return (
-        f"node {host} already has an unrelated volume named {name}{doubt}. Choose another node. If nobody "
-        "needs that volume's data, you can instead delete it there with docker volume rm"
-    )

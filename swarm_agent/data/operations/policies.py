@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -19,8 +20,10 @@ from swarm_agent.data.backups.control import backup_first, backups, first_backup
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import lookups, new_volumes
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
-from swarm_agent.data.failover import returns, rules
+from swarm_agent.data.failover import rules
 from swarm_agent.data.failover.replication import ReplicationPass
+from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.move import plan_evacuation
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -165,16 +168,16 @@ class VolumePolicyPass:
 
     def _undo_failover(self) -> None:
         tx = self._tx
-        if self._policy.failover == "auto" and (deadline := returns.find_deadline(self._volume)):
+        if self._policy.failover == "auto" and (deadline := undo.find_deadline(self._volume)):
             self._is_due(deadline)
-            for member, operation in returns.plan(tx.view, tx.usage, self._volume, tx.now):
-                tx.put(operations.begin(member, operation, tx.now))
+            for member in undo.plan_undo(tx.view, tx.usage, self._volume, tx.now):
+                tx.put(member)
 
     def _evacuate(self) -> None:
         volume = self._volume
         drained = managed.is_evacuating(self._tx.view.nodes.get(volume.owner))
         if drained and self._policy.on_drain == "move" and volume.epoch and not volume.lost_at:
-            self._start("move", self._planner.plan_evacuation)
+            self._start("move", partial(plan_evacuation, self._planner))
 
     def _adopt(self) -> None:
         volume = self._volume

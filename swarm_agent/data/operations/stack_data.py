@@ -22,6 +22,7 @@ from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
 from swarm_agent.data.departures import project_files
+from swarm_agent.data.kinds import move
 from swarm_agent.data.map import claims, data_map, groups, homes, managed, node_ranking
 from swarm_agent.data.map.homes import PlacedData
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -218,7 +219,7 @@ def plan_move(
     changed: dict[str, ManagedVolume] = {}
     for data in common:
         if data.copy.node_id != target.id and not data.is_path and data.name not in changed:
-            changed |= {one.id: one for one in planner.plan_move(planner.load(data.name), target)}
+            changed |= {one.id: one for one in move.plan_move(planner, planner.load(data.name), target)}
     users = data_map.list_group_users(view, list(changed))
     if misfit := fit.describe_move_refusal(view, usage, users, target):
         raise FailedPrecondition(misfit)

@@ -20,7 +20,7 @@ from swarm_agent.core.objects.stored.notification_records import MessageKind
 from swarm_agent.core.objects.stored.volume_records import VolumeOperation
 from swarm_agent.core.store import Store
 from swarm_agent.data.departures.losses import format_time
-from swarm_agent.data.failover import returns
+from swarm_agent.data.kinds import undo
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.stacks.deployments import service_state
 
@@ -80,7 +80,7 @@ def _describe_failover(store: Store, id_: str, results: dict[str, VolumeOperatio
 
 def _describe_undoing(store: Store, id_: str, names: list[str]) -> Iterator[SwarmEvent]:
     volume = store.volumes.get(names[0])
-    if volume and (move := volume.results.get("move")) and returns.is_return(volume, move) and not move.error:
+    if volume and (move := volume.results.get("move")) and undo.is_return(volume, move) and not move.error:
         host, former = (managed.get_hostname(store, one) for one in (move.target, move.source))
         headline = f"{host} has {', '.join(names)} again, because the tasks could not start on {former}"
         yield SwarmEvent(f"undone {id_}", "info", "Undone", headline, ("No write was lost.",))

@@ -12,7 +12,8 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.data.failover import writes
-from swarm_agent.data.map import managed
+from swarm_agent.data.kinds.move import MOVE
+from swarm_agent.data.map import followers, managed
 from swarm_agent.data.operations import operations, planning
 from swarm_agent.data.placement import volume_affinity
 from tests.lib.sim_checks import ClusterChecks
@@ -400,7 +401,7 @@ async def interrupt(world, name, fault, seconds, *, wait=True):
 def test_move_survives_a_fault_at_each_step(labels, victim, fault, seconds):
     async def scenario(world):
         await world.deploy(labels, managers=3 if victim == "leader" else 1)
-        for step in (*operations.STEPS["move"], "start"):
+        for step in (*MOVE.steps, "start"):
             names = {"source": world.owner, "target": world.other, "leader": world.cluster.leader().name}
             await world.request("move", Node=world.other)
             await world.reach(step)
@@ -426,7 +427,7 @@ def test_group_move_survives_a_fault_at_each_step(victim, fault, seconds):
     async def scenario(world):
         await world.deploy(GROUPED)
         world.max_loss_s = 0 if victim == "leader" or fault == "kill" else 30  # it may fail over
-        for step in (*operations.STEPS["move"], "start"):
+        for step in (*MOVE.steps, "start"):
             await world.await_standby()
             names = {"source": world.owner, "target": world.other, "leader": world.cluster.leader().name}
             await world.request("move", Node=world.other)
@@ -519,7 +520,7 @@ def test_random_requests_and_faults(seed):
 
 
 def skip_final_pass(patch):
-    patch.setitem(operations.STEPS, "move", tuple(s for s in operations.STEPS["move"] if s != "sync"))
+    patch.setattr(MOVE, "steps", tuple(s for s in MOVE.steps if s != "sync"))
 
 
 def assume_stopped(patch):
@@ -532,7 +533,7 @@ def assume_fenced(patch):
 
 
 def leave_other_volumes(patch):
-    patch.setattr(planning.followers, "list_moving", lambda _, volume, *__: [volume])
+    patch.setattr(followers, "list_moving", lambda _, volume, *__: [volume])
     patch.setattr(volume_affinity.claims, "derive_claims", lambda *_: [])
 
 

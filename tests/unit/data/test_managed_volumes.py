@@ -14,6 +14,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.operations import admission, operations, selection
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -57,7 +58,7 @@ class ManagedSwarm(Swarm):
         self.complete()
 
     def begin_move(self, node, name="data", source=""):
-        self.write(*self.planner.plan_move(self.planner.load(name, source), self.node(node)))
+        self.write(*plan_move(self.planner, self.planner.load(name, source), self.node(node)))
 
     def move(self, *arguments, **more):
         self.begin_move(*arguments, **more)
@@ -342,7 +343,7 @@ def test_task_on_a_drained_node_is_offered_a_move_that_starts_it(swarm):
 
 def test_neither_a_move_nor_a_choice_parts_a_volume_from_a_host_directory(swarm):
     swarm.start(mounts=[mount(), {"Type": "bind", "Source": "/srv/app", "Target": "/uploads"}])
-    moved = swarm.planner.plan_move(swarm.planner.load("data"), swarm.node("n2"))
+    moved = plan_move(swarm.planner, swarm.planner.load("data"), swarm.node("n2"))
     with pytest.raises(UserError, match="db also writes to host path /srv/app on n1"):
         selection.check_directories(swarm.store, moved)
     selected = selection.select_claims(swarm.store, "/srv/app")

@@ -8,6 +8,7 @@ from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
 from swarm_agent.data.failover import standby_ranking, switchover
 from swarm_agent.data.failover.replication import ReplicationPass
+from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map
 from swarm_agent.data.placement.fit import MisfitKind
 from tests.lib.data_world import GROUP, NOW, label
@@ -71,8 +72,8 @@ def test_moves_and_switchovers_prefer_the_standby_with_the_image(world):
     build(world)
     policy = data_map.find_policy(world.store, "a")
     assert switchover.choose(world.store, world.volume(), policy, NOW).node_id == "n3"
-    assert world.planner.plan_evacuation(world.volume())[0].operation.target == "n3"
-    assert world.planner.plan_move(world.volume(), world.node("n2"))
+    assert plan_evacuation(world.planner, world.volume())[0].operation.target == "n3"
+    assert plan_move(world.planner, world.volume(), world.node("n2"))
 
 
 def test_path_on_another_node_refuses_a_move_but_no_failover(world):
@@ -82,7 +83,7 @@ def test_path_on_another_node_refuses_a_move_but_no_failover(world):
     world.write(record)
     assert find(world, "n3") is MisfitKind.PATH_ELSEWHERE
     with pytest.raises(FailedPrecondition, match="host path /srv is only on n1, n4"):
-        world.planner.plan_move(world.volume(), world.node("n3"))
+        plan_move(world.planner, world.volume(), world.node("n3"))
     world.edit(record, present=(), absent=absent | {"n4": PathState(missing=1)})
     assert fail_over(world, node="n3") == "n3"
     assert find(world, "n3") is MisfitKind.PATH

@@ -10,6 +10,7 @@ from swarm_agent.core.objects.stored.volume_records import BackupLookup, Outside
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.backups.restore import kept_copies, restores
+from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
 from tests.lib.data_world import (
@@ -128,20 +129,20 @@ def test_evacuation_avoids_the_last_failed_target(world, error, age, attempt):
     volume = world.record(
         "a", "n1", results=result("move", error, target="n2", failures=1, finished_at=NOW - age)
     )
-    operation = world.planner.plan_evacuation(volume)[0].operation
+    operation = plan_evacuation(world.planner, volume)[0].operation
     assert (operation.target, operation.failures) == attempt
 
 
 def test_automatic_repair_gives_way_to_a_move_but_a_backup_does_not(world):
     volume = world.record("a", "n1", operations=operate("backup", "n1", "repair", "backup", automatic=True))
     assert (
-        world.planner.plan_move(volume, world.node("n2"))[0]
+        plan_move(world.planner, volume, world.node("n2"))[0]
         .results["backup"]
         .error.startswith("repair: it gave way")
     )
     volume = world.edit(volume, operations=operate("backup", "n1", "backup", automatic=True))
     with refused("in progress") as caught:
-        world.planner.plan_move(volume, world.node("n2"))
+        plan_move(world.planner, volume, world.node("n2"))
     assert caught.value.cause_code
 
 
@@ -176,7 +177,7 @@ def test_move_is_refused_before_a_task_is_stopped(world, prepare, error):
     world.record("a", "n1")
     prepare(world)
     with refused(error):
-        world.planner.plan_move(world.planner.load("a"), world.node("n2"))
+        plan_move(world.planner, world.planner.load("a"), world.node("n2"))
 
 
 def test_reservations_count_once_and_only_for_tasks_that_arrive(world):
@@ -196,7 +197,7 @@ def test_move_takes_a_read_volume_only_if_the_target_lacks_it(world):
     world.report("c", "n1", "n2")
     world.report("d", "n1")
     world.record("d", "n3")
-    assert list(list_steps(world.planner.plan_move(world.planner.load("a"), world.node("n2")))) == ["a", "b"]
+    assert list(list_steps(plan_move(world.planner, world.planner.load("a"), world.node("n2")))) == ["a", "b"]
 
 
 def test_unknown_or_ambiguous_volume_is_refused(world):
@@ -250,7 +251,7 @@ def test_host_path_is_restored_only_with_its_label_and_never_moved(world):
     world.declare("db", "/srv/x", BACKUP | label("host-paths.backup=/srv/x"))
     assert restore(world, "n1", name)
     with refused("cannot be moved"):
-        world.planner.plan_move(world.record(name, "n2"), world.node("n3"))
+        plan_move(world.planner, world.record(name, "n2"), world.node("n3"))
 
 
 def test_kept_copies_of_a_task_are_restored_from_one_instant(world):

@@ -10,7 +10,8 @@ from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.store import Change
-from swarm_agent.data.operations import arrival, controllers, ownership
+from swarm_agent.data.kinds import arrival
+from swarm_agent.data.operations import controllers, ownership
 from tests.lib.data_world import BACKUP, GLOBAL, JOB, MOVES, NOW, STANDBYS, keep, operate, result
 
 

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.map.managed import find_backup
@@ -64,8 +65,8 @@ def test_failover_needs_a_standby_and_a_fenced_owner(world):
 def test_move_replaces_only_an_earlier_state_of_a_replicated_volume(world, snapshots, reason, existing):
     world.place("db", "a", "n1", MOVES)
     volume = world.record("a", "n1", snapshots, copies=(keep("n3"), keep("n2", reason=reason)))
-    assert plan(world).plan_move(volume, world.node("n2"))[0].operation.existing == existing
-    assert plan(world).plan_move(volume, world.node("n1")) == []
+    assert plan_move(plan(world), volume, world.node("n2"))[0].operation.existing == existing
+    assert plan_move(plan(world), volume, world.node("n1")) == []
 
 
 def test_restore_passes_over_a_standby_only_by_force(world):

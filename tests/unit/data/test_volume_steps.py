@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.data.engine import steps
-from swarm_agent.data.failover import returns
 from swarm_agent.data.findings import managed_volumes
 from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.undo import UNDO
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations import operations
 from tests.unit.data.test_managed_volumes import AUTOMATIC, MOVES, REPLICATED, ManagedSwarm, label
@@ -43,7 +43,7 @@ def swarm():
 
 
 def test_every_step_has_a_rule_with_a_timeout():
-    used = {*operations.STAGED_ADOPTION, *operations.RETURN, *returns.STEPS}.union(*operations.STEPS.values())
+    used = {*operations.STAGED_ADOPTION, *operations.RETURN, *UNDO.steps}.union(*operations.STEPS.values())
     assert all(steps.RULES[step].timeout > 0 for step in used)
 
 

@@ -1,4 +1,4 @@
-"""Undoes a failover whose tasks cannot start, if that certainly loses nothing. Pure.
+"""An undo: the data of a failover whose tasks cannot start goes back, if that certainly loses nothing. Pure.
 
 1. Only an automatic failover that lost no write and emptied no volume records its ``source``.
 2. The source is forgotten once a writer has started, or any other operation has tried to replace the data.
@@ -18,16 +18,17 @@ from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
+from swarm_agent.data.engine import handover
+from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.engine.steps import RULES
 from swarm_agent.data.failover import rules, standby_ranking
+from swarm_agent.data.kinds import arrival
+from swarm_agent.data.kinds.move import MoveKind
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import arrival
 from swarm_agent.data.placement import fit
-
-STEPS = ("stop", "seal", "compare", "compare-source", "return")
 
 
 def get_undoable(volume: ManagedVolume) -> VolumeOperation | None:
@@ -74,17 +75,15 @@ def find_deadline(volume: ManagedVolume) -> int:
     return failover.finished_at + RULES["start"].timeout if failover else 0
 
 
-def plan(
-    view: View, usage: ClusterUsage, volume: ManagedVolume, now: int
-) -> list[tuple[ManagedVolume, VolumeOperation]]:
-    """Return each volume of the group with the operation that returns it, if rule 3 holds."""
+def plan_undo(view: View, usage: ClusterUsage, volume: ManagedVolume, now: int) -> list[ManagedVolume]:
+    """Begin the return of each volume of the group, if rule 3 holds."""
     failover = get_undoable(volume)
     members = list(map(view.volumes.get, data_map.list_group(view, volume.id))) if failover else []
     group = [one for one in members if one is not None and one.operation is None]
     if (
         failover is None
         or len(group) < len(members)
-        or any(describe_obstacle(view, v, failover) for v in group)
+        or any(describe_obstacle(view, one, failover) for one in group)
     ):
         return []
     has_failed = now >= find_deadline(volume) or any(describe_failure(view, one, failover) for one in group)
@@ -96,14 +95,13 @@ def plan(
         return []
     operation = VolumeOperation(
         id=failover.id,
-        kind="move",
+        kind=UNDO.name,
         target=volume.owner,
         source=failover.source,
-        steps=STEPS,
         snapshot=failover.snapshot,
         automatic=True,
     )
-    return [(one, operation) for one in group]
+    return [UNDO.begin(one, operation, now) for one in group]
 
 
 def describe_obstacle(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
@@ -129,3 +127,30 @@ def describe_failure(view: View, volume: ManagedVolume, failover: VolumeOperatio
     misfit = owner and fit.find_misfit(view, None, data_map.list_writers(view, volume.id), owner)
     is_pending = misfit and misfit.kind >= fit.MisfitKind.PATH  # such a task may never be assigned
     return misfit.text if misfit and is_pending else arrival.find_failure(view, volume, failover)
+
+
+class UndoKind(MoveKind):
+    """It is stored as a move that has changed the owner, and is now taking the data back."""
+
+    steps = ("stop", "seal", "compare", "compare-source", "return")
+
+    def end_step(self, view: View, members: list[Member], error: str, now: int) -> list[ManagedVolume]:
+        if members[0][1].steps[0] != "return":
+            return super().end_step(view, members, error, now)
+        if error := error or max(describe_obstacle(view, *member) for member in members):
+            return [self.abort(view, *member, error, now) for member in members]
+        return [self._hand_back(view, *member, now) for member in members]
+
+    def _hand_back(
+        self, view: View, volume: ManagedVolume, operation: VolumeOperation, now: int
+    ) -> ManagedVolume:
+        """Make the source the owner again. Both copies equal the snapshot, so the other node is a standby."""
+        returned = handover.hand_over(view, volume, operation.source, now, is_complete=True)
+        standby = VolumeStandby(node_id=volume.owner, snapshot=operation.snapshot, epoch=returned.epoch)
+        returned = replace(returned, standbys=(standby, *returned.standbys))
+        return self.finish(
+            returned, replace(operation, steps=(), target=operation.source, source=volume.owner), now
+        )
+
+
+UNDO = UndoKind()

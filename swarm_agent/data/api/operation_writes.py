@@ -33,6 +33,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
@@ -129,7 +130,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             selection.check_directories(store, moved)
             return moved
         case "failover":
-            return planner.plan_failover(load_exactly(planner, name), node_id, command.max_loss, force=force)
+            return plan_failover(planner, load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":
             return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":

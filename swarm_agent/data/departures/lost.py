@@ -44,6 +44,7 @@ from swarm_agent.data.departures.model import (
     LeavingPlan,
 )
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.map import claims, data_map, managed, other_copies, task_data
 from swarm_agent.data.operations import advice, operations
 
@@ -189,7 +190,7 @@ class _LostNode(LeavingDraft):
                 f"the standby of volume {name} is on {hosts}, which is down. Start it, or declare it lost too"
             )
             raise _Refusal("standby-down", text)
-        members = self._scope.planner().plan_failover(volume, "", ANY_LOSS, force=True)
+        members = plan_failover(self._scope.planner(), volume, "", ANY_LOSS, force=True)
         if healthy := [one.id for one in members if not managed.is_lost(view, one)]:
             raise FailedPrecondition(
                 f"its failover would also return {join_names(healthy)} to an earlier snapshot"

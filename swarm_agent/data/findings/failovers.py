@@ -19,6 +19,7 @@ from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.data.departures.losses import format_time
 from swarm_agent.data.failover import rules, standby_ranking, writes
+from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.operations import advice
 
@@ -115,7 +116,7 @@ def find_due(view: View, group: Iterable[ManagedVolume], now: int) -> DueFailove
     if volume is None or not advice.describe_due_failover(view, volume, now):
         return None
     emptied = tuple(one.id for one in followers.list_emptied(view, volume))
-    if (operation := volume.operation) and operation.kind == "failover":
+    if operation := get_running_failover(volume):
         return DueFailover(managed.get_hostname(view, operation.target), 0, operation.loss, emptied)
     standby, verdict = standby_ranking.rank_standbys(view, volume)[0], rules.judge(view, volume)
     delay = max(0, verdict.due - now) if verdict and not verdict.is_immediate else 0

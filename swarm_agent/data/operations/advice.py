@@ -41,6 +41,7 @@ from swarm_agent.data.backups.control import backups, replacements
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners, rules, standby_ranking, writes
 from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.placement import fit
@@ -197,7 +198,7 @@ def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:
     verdict = rules.judge(view, volume)
     if verdict is None or verdict.obstacle or _describe_setback(view, volume):
         return ""
-    if verdict.is_immediate or (volume.operation and volume.operation.kind == "failover"):
+    if verdict.is_immediate or get_running_failover(volume):
         return "the automatic failover is in progress"
     is_pending = now < verdict.due + FAILOVER_MARGIN
     return f"the automatic failover begins at {_format_time(verdict.due)}" if is_pending else ""

@@ -14,7 +14,6 @@ from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
@@ -26,8 +25,7 @@ from swarm_agent.data.backups.control import backups, dump_loads, verification
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_tool
-from swarm_agent.data.failover import rules, standby_ranking, writes
-from swarm_agent.data.map import data_map, followers, managed, other_copies
+from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import operations
@@ -74,64 +72,6 @@ class VolumePlanner(OperationPlanner):
             self._check_plain(volume)
             steps = operations.STAGED_ADOPTION
         return self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")
-
-    def plan_failover(
-        self, volume: ManagedVolume, node_id: str, max_loss: int, *, force: bool = False
-    ) -> list[ManagedVolume]:
-        view = self._view
-        unit = managed.list_unit(view, volume)
-        if rules.find_outage(view, volume) is None:
-            raise FailedPrecondition(
-                f"volume {volume.id} needs no failover, because it is available on {volume.hostname}. To "
-                "move it without losing data, use swarmctl volume move"
-            )
-        volume = max(unit, key=lambda member: member.lost_at)
-        ranked = standby_ranking.rank_standbys(view, volume, self._usage, max_loss=max_loss, now=self._now)
-        standbys = [s for s in ranked if node_id in ("", s.node_id)]
-        if not standbys:
-            where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
-            whole = f" of {' and '.join(member.id for member in unit)} from one instant" if unit[1:] else ""
-            raise FailedPrecondition(
-                f"volume {volume.id} has no available standby with a snapshot{whole}{where}"
-            )
-        standby = standbys[0]
-        target, loss = (
-            self._usage.rows[standby.node_id],
-            writes.estimate_loss(view, volume, standby, self._now),
-        )
-        check_tool(target, "btrfs")
-        misfit = standby_ranking.find_group_misfit(view, self._usage, volume.id, target)
-        if misfit is not None and misfit.kind is fit.MisfitKind.REFUSED:
-            raise FailedPrecondition(misfit.text)
-        if loss > max_loss:
-            loss = writes.forecast_loss(view, volume, standby, self._now)
-            raise FailedPrecondition(
-                f"the standby on {target.description.hostname} may lack {duration_text(loss)} of writes: "
-                f"confirm with --accept-loss {duration_text(loss)}"
-            )
-        for member in unit:
-            self._check_fenced(member, force=force)
-        emptied = followers.list_emptied(view, volume)
-        is_lossless = not (loss or emptied or any(writes.may_continue(view, member) for member in unit))
-        may_return = self._blank.automatic and is_lossless and view.nodes.get(volume.owner) is not None
-        return [
-            self._begin(
-                member,
-                kind="failover",
-                target=target.id,
-                source=volume.owner if may_return else "",
-                former_owner=volume.owner,
-                snapshot=standby.snapshot,
-                loss=loss,
-                may_lose_more=writes.may_continue(view, member),
-                forced=force,
-                existing="replace" if self._classify_existing(member, target) == "replace" else "keep",
-            )
-            for member in unit
-        ] + [  # without a snapshot, the target installs an empty volume
-            self._begin(other, kind="failover", target=target.id, forced=force, existing="keep")
-            for other in emptied
-        ]
 
     def list_backed_up(self, name: str) -> list[ManagedVolume]:
         """The volumes that are backed up together with this one."""

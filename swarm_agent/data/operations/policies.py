@@ -23,6 +23,7 @@ from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import operations
@@ -162,9 +163,9 @@ class VolumePolicyPass:
         if verdict is None or verdict.awaits_fence:
             return
         if verdict.due and self._is_due(verdict.due):
-            self._start("failover", lambda v: self._planner.plan_failover(v, "", self._policy.max_loss))
+            self._start("failover", lambda v: plan_failover(self._planner, v, "", self._policy.max_loss))
         elif verdict.is_immediate:
-            self._start("failover", lambda v: self._planner.plan_failover(v, "", 0))
+            self._start("failover", lambda v: plan_failover(self._planner, v, "", 0))
 
     def _undo_failover(self) -> None:
         tx = self._tx

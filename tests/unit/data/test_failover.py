@@ -20,6 +20,7 @@ from swarm_agent.core.objects.stored.volume_records import KeptCopy, VolumeOpera
 from swarm_agent.data.departures import losses
 from swarm_agent.data.failover import owners, rules, writes
 from swarm_agent.data.failover.rules import FailoverVerdict, OutageCause
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.map import managed
 from swarm_agent.data.operations import advice, operations, selection
 from swarm_agent.diagnostics.findings import what_if
@@ -106,7 +107,7 @@ class Group(ManagedSwarm):
 
     def fail_over(self):
         """Return the record after the last step."""
-        begun = self.planner.plan_failover(self.volume, "", 120 * SECOND)[0]
+        begun = plan_failover(self.planner, self.volume, "", 120 * SECOND)[0]
         return operations.advance(self.store, begun, replace(begun.operation, steps=("activate",)), at(50))
 
 
@@ -228,7 +229,7 @@ def test_stated_loss_has_no_limit_without_a_lease(is_leased):
     group = Group(AUTOMATIC if is_leased else label("standbys=1"))
     assert not group.ask(writes.may_continue)
     group.lose(4)
-    operation = group.planner.plan_failover(group.volume, "", 120 * SECOND, force=True)[0].operation
+    operation = plan_failover(group.planner, group.volume, "", 120 * SECOND, force=True)[0].operation
     stated = losses.describe_source(losses.estimate(group.store, group.node("n1"), group.volume, operation))
     notified = str(events._describe_failover(group.store, "id", {"data": operation}))
     assert ("only cut off" in stated) == ("only cut off" in notified) == (not is_leased)

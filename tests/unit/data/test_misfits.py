@@ -8,6 +8,7 @@ from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
 from swarm_agent.data.failover import standby_ranking, switchover
 from swarm_agent.data.failover.replication import ReplicationPass
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map
 from swarm_agent.data.placement.fit import MisfitKind
@@ -32,7 +33,7 @@ def build(world, age_s=5, labels=GROUP, mounts="a"):
 def fail_over(world, max_loss=HOUR, node=""):
     world.lose("n1")
     volume = world.edit(world.volume(), lost_at=NOW)
-    return world.planner.plan_failover(volume, node, max_loss, force=True)[0].operation.target
+    return plan_failover(world.planner, volume, node, max_loss, force=True)[0].operation.target
 
 
 def test_only_a_standby_has_to_confirm_its_images(world):

@@ -10,6 +10,7 @@ from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.findings import volumes
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.operations import advice, selection, surveys
 from tests.lib.data_world import (
     BACKUP,
@@ -226,7 +227,7 @@ def test_volume_without_a_standby_follows_the_failover_of_its_group(world):
     world.record("a", "n1", {"n2": NOW}, lost_at=NOW)
     text = advice.format_recovery(world.store, world.record("b", "n1", lost_at=NOW))
     assert re.match(r"it has no standby, and follows a: .* and all of b, run", text)
-    planned = world.planner.plan_failover(world.volume(), "", HOUR)
+    planned = plan_failover(world.planner, world.volume(), "", HOUR)
     assert [(one.id, one.operation.snapshot, one.operation.forced) for one in planned] == [
         ("a", NOW, False),
         ("b", 0, False),

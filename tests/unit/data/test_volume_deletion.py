@@ -13,6 +13,7 @@ from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.operations import planning
@@ -64,7 +65,7 @@ def test_source_of_a_move_is_kept_after_a_failover_to_an_older_snapshot(swarm):
         replace(swarm.volume, operations=(), standbys=(replace(swarm.volume.standbys[0], snapshot=1),))
     )
     swarm.change("n3", state=NodeState.DOWN)
-    swarm.write(*swarm.planner.plan_failover(swarm.volume, "", 1 << 62, force=True))
+    swarm.write(*plan_failover(swarm.planner, swarm.volume, "", 1 << 62, force=True))
     swarm.complete()
     assert swarm.volume.owner == "n2"
     assert {c.node_id: c.reason for c in swarm.volume.copies if c.name} == {

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
@@ -45,17 +46,17 @@ def lose_owner(world, **more):
 def test_failover_takes_the_newest_suitable_standby_within_the_loss(world, asked, where, target, loss_s):
     volume = lose_owner(world, where=where)
     with refused(f"--accept-loss {loss_s}s"):
-        plan(world).plan_failover(volume, asked, loss_s * SECOND - 1, force=True)
-    operation = plan(world).plan_failover(volume, asked, loss_s * SECOND, force=True)[0].operation
+        plan_failover(plan(world), volume, asked, loss_s * SECOND - 1, force=True)
+    operation = plan_failover(plan(world), volume, asked, loss_s * SECOND, force=True)[0].operation
     assert (operation.target, operation.loss, operation.existing) == (target, loss_s * SECOND, "keep")
 
 
 def test_failover_needs_a_standby_and_a_fenced_owner(world):
     volume = lose_owner(world)
     with refused("its tasks may not have stopped"):
-        plan(world).plan_failover(volume, "", HOUR)
+        plan_failover(plan(world), volume, "", HOUR)
     with refused("no available standby with a snapshot on n4"):
-        plan(world).plan_failover(volume, "n4", HOUR)
+        plan_failover(plan(world), volume, "n4", HOUR)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.adopt import ADOPT
 from swarm_agent.data.kinds.failover import FAILOVER
 from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.kinds.prune import PRUNE
@@ -13,6 +14,7 @@ from swarm_agent.data.kinds.replicate import REPLICATE
 from swarm_agent.data.kinds.undo import UNDO
 
 _KINDS: dict[str, OperationKind] = {
+    ADOPT.name: ADOPT,
     FAILOVER.name: FAILOVER,
     MOVE.name: MOVE,
     PRUNE.name: PRUNE,

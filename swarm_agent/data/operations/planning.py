@@ -5,7 +5,6 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Container, Mapping
 
 from msgspec.structs import replace
@@ -14,7 +13,7 @@ from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
+from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.stored.records import Node
@@ -36,11 +35,6 @@ def _get_tool(volume: ManagedVolume) -> str:
     return "btrfs" if volume.replicated else "rsync"
 
 
-def _has_tried_adoption(volume: ManagedVolume) -> bool:
-    """A refusal has no steps."""
-    return "adopt" in volume.results and bool(volume.results["adopt"].steps)
-
-
 class VolumePlanner(OperationPlanner):
     """Each ``plan_`` method returns the changed records, if any, or raises UserError."""
 
@@ -52,26 +46,6 @@ class VolumePlanner(OperationPlanner):
         self._usage = usage
         self._now = now
         self._blank = VolumeOperation(id=id_, kind="", target="", automatic=automatic)
-
-    def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
-        """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
-        changed = [self._begin_adoption(volume)]
-        is_joint = volume.epoch and not _has_tried_adoption(volume)
-        for name in data_map.list_group(self._view, volume.id)[1:] if is_joint else ():
-            with contextlib.suppress(UserError):  # its own attempt reports the cause
-                other = self.load(name)
-                is_due = other.epoch and not other.replicated and not _has_tried_adoption(other)
-                if is_due and other.owner == volume.owner and data_map.wants_standbys(self._view, name):
-                    changed += [] if lookups.is_waiting(other) else [self._begin_adoption(other)]
-        return changed
-
-    def _begin_adoption(self, volume: ManagedVolume) -> ManagedVolume:
-        steps = operations.STEPS["adopt"]
-        if volume.epoch:
-            self._check_source(volume, "btrfs")
-            self._check_plain(volume)
-            steps = operations.STAGED_ADOPTION
-        return self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")
 
     def list_backed_up(self, name: str) -> list[ManagedVolume]:
         """The volumes that are backed up together with this one."""

@@ -23,6 +23,7 @@ from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds.adopt import plan_adoption, plan_reattachment
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation
 from swarm_agent.data.map import data_map, managed, sharing
@@ -153,10 +154,7 @@ class VolumePolicyPass:
         if not volume.replicated or not volume.lost_at or owner is None or lost_node(owner):
             return
         if "btrfs" in owner.description.volume_tools and (last is None or last.started_at < volume.lost_at):
-            operation = VolumeOperation(
-                id=self._id, kind="adopt", target=owner.id, steps=("stop", "reattach"), automatic=True
-            )
-            tx.put(operations.begin(volume, operation, tx.now))
+            tx.put(plan_reattachment(self._planner, volume))
 
     def _fail_over(self) -> None:
         verdict = rules.judge(self._tx.view, self._volume, self._tx.usage)
@@ -194,7 +192,7 @@ class VolumePolicyPass:
                 self._tx.put(
                     replace(volume, owner=owner, hostname=managed.get_hostname(self._tx.view, owner))
                 )
-        self._start("adopt", self._planner.plan_adoption)
+        self._start("adopt", partial(plan_adoption, self._planner))
 
     def _back_up_first(self) -> None:
         """The backup counts as requested, so that repeated migrations displace no earlier backup."""

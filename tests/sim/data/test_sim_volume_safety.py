@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.data.backups.restore import lookups, restores
 from swarm_agent.data.engine.steps import RULES
+from swarm_agent.data.kinds.adopt import ADOPT
 from swarm_agent.data.map import managed
 from swarm_agent.data.operations import operations, ownership, planning
 from tests.lib.fake_engine import _message
@@ -362,7 +363,7 @@ def let_a_prune_outlive_the_owner(patch):
 
 
 def adopt_in_one_step(patch):
-    patch.setattr(operations, "STAGED_ADOPTION", operations.STEPS["adopt"])
+    patch.setattr("swarm_agent.data.kinds.adopt.STAGED", ADOPT.steps)
 
 
 def forget_backed_up_volumes(patch):

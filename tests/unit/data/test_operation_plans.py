@@ -10,6 +10,7 @@ from swarm_agent.core.objects.stored.volume_records import BackupLookup, Outside
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.backups.restore import kept_copies, restores
+from swarm_agent.data.kinds.adopt import plan_adoption
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
@@ -115,7 +116,7 @@ def test_rekey_and_verification_do_only_what_is_asked(world):
 def test_group_enters_the_pool_with_one_stop_until_an_attempt_fails(world, own, other, names):
     world.declare("db", "a b", STANDBYS)
     world.record("b", **{"owner": "n1"} | other)
-    planned = world.planner.plan_adoption(world.record("a", "n1", **own))
+    planned = plan_adoption(world.planner, world.record("a", "n1", **own))
     assert list_steps(planned) == dict.fromkeys(names, "check copy stop seal sync adopt")
 
 

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.errors import NodeRemoved
 from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.store import View
+from swarm_agent.data.map import operation_traits
 
 
 def record_return(node: Node) -> Node:
@@ -37,7 +37,7 @@ def is_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) ->
     departure = owner.departure if owner else None
     if departure is None or departure.mode != LOST or departure.is_final or departure.has_returned:
         return False
-    return operation.kind in ("failover", "restore") and operation.steps[0] == "stop"
+    return operation_traits.recovers(operation) and operation.steps[0] == "stop"
 
 
 def is_due(view: View, node: Node) -> bool:
@@ -45,14 +45,7 @@ def is_due(view: View, node: Node) -> bool:
     return any(volume.operation and is_awaited(view, volume, volume.operation) for volume in owned)
 
 
-def is_cancelled(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
-    """Return whether a departure has begun this restore, and the owner is no longer declared lost."""
+def is_cancelled(view: View, volume: ManagedVolume) -> bool:
+    """Return whether the volume's owner is no longer declared lost, which ends its departure's restores."""
     owner = view.nodes.get(volume.owner)
-    is_own = operation.kind == "restore" and operation.source == volume.owner
-    return is_own and owner is not None and (owner.departure is None or owner.departure.mode != LOST)
-
-
-def is_outdated(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
-    """Return whether a departure has begun this restore, and the owner is back."""
-    is_own = operation.kind == "restore" and operation.source == volume.owner
-    return is_own and not lost_node(view.nodes.get(volume.owner))
+    return owner is not None and (owner.departure is None or owner.departure.mode != LOST)

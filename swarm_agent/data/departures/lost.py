@@ -45,6 +45,7 @@ from swarm_agent.data.departures.model import (
 )
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.kinds.failover import plan_failover
+from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.map import claims, data_map, managed, other_copies, task_data
 from swarm_agent.data.operations import advice, operations
 
@@ -226,7 +227,7 @@ class _LostNode(LeavingDraft):
             if copy.snapshot > self._find_backup_time(members[0]) and bound <= {copy.node_id}:
                 with contextlib.suppress(UserError):  # the next rule then leaves the choice to the user
                     copies = {volume.id: copy for volume in members}
-                    self._add_restored(self._scope.planner().plan_copy_restore(copies, force=True))
+                    self._add_restored(plan_copy_restore(self._scope.planner(), copies, force=True))
                     return
 
     def _add_restored(self, members: list[ManagedVolume]) -> None:
@@ -241,8 +242,15 @@ class _LostNode(LeavingDraft):
         error = None
         for target in self._list_targets(members):
             try:
-                changed = self._scope.planner().plan_restore(
-                    name, target, backup, ids[name], name, force=True, companions=_omit(ids, name)
+                changed = plan_restore(
+                    self._scope.planner(),
+                    name,
+                    target,
+                    backup,
+                    ids[name],
+                    name,
+                    force=True,
+                    companions=_omit(ids, name),
                 )
             except UserError as refusal:
                 error = refusal

@@ -11,6 +11,7 @@ from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.kinds.prune import PRUNE
 from swarm_agent.data.kinds.remove import REMOVE
 from swarm_agent.data.kinds.replicate import REPLICATE
+from swarm_agent.data.kinds.restore import RESTORE
 from swarm_agent.data.kinds.undo import UNDO
 
 _KINDS: dict[str, OperationKind] = {
@@ -20,6 +21,7 @@ _KINDS: dict[str, OperationKind] = {
     PRUNE.name: PRUNE,
     REMOVE.name: REMOVE,
     REPLICATE.name: REPLICATE,
+    RESTORE.name: RESTORE,
 }
 
 

@@ -29,7 +29,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
 from swarm_agent.data.engine.steps import compute_deadline, get_rule
-from swarm_agent.data.failover import owners, rules, standby_pools, writes
+from swarm_agent.data.failover import owners, standby_pools, writes
 from swarm_agent.data.kinds import arrival, table
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
@@ -233,13 +233,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
     if overdue and not is_step_complete(view, volume, operation):
         host = managed.get_hostname(view, get_executor(volume, operation))
         return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
-    if finality.is_outdated(view, volume, operation) or (
-        operation.kind == "failover"
-        and all(rules.is_owner_back(view, v) for v, _ in list_group(view, volume))
-    ):
-        return f"node {volume.hostname} is back with the current data"
-    if finality.is_cancelled(view, volume, operation):
-        return CANCELLED
+    if table.has_module(operation):
+        return get_kind(volume, operation).find_error(view, volume, operation, now)
     if operation.kind == "prune" and not operation.done and managed.is_lost(view, volume):
         return managed.format_location(view, volume)  # a kept copy may be the only one now
     if operation.kind == "prune" and not operation.done:

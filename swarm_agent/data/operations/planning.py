@@ -5,27 +5,23 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
-
 from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
-from swarm_agent.core.objects.labels.backup_scope import is_path_volume
+from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
-from swarm_agent.core.objects.volumes import find_details, has_copy
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.volumes import find_details
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.backups.control import backups, dump_loads, verification
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_tool
 from swarm_agent.data.map import data_map, managed, other_copies
-from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import operations
 from swarm_agent.data.placement import fit
@@ -102,109 +98,6 @@ class VolumePlanner(OperationPlanner):
         load = dump_loads.plan_requested(self._view, volume) if loads else None
         return [verification.begin(self._view, volume, replace(operation, load=load), self._now)]
 
-    def plan_restore(
-        self,
-        name: str,
-        target: Node | None,
-        backup: BackupPolicy,
-        backup_id: str,
-        backup_of: str,
-        *,
-        force: bool,
-        companions: Mapping[str, str] | None = None,
-    ) -> list[ManagedVolume]:
-        """``companions``: the backup ids of the volumes that are restored with this one."""
-        check_secrets(self._view, backup)
-        wanted = {name: (backup_id, backup_of), **{n: (id_, n) for n, id_ in (companions or {}).items()}}
-        volumes = []
-        for member in wanted:
-            volume, target = self._load_for_restore(member, target, "restic")
-            if not force and (warning := managed.find_last_standbys(self._view, volume)):
-                raise FailedPrecondition(f"{warning}, or pass --force to restore the backup instead")
-            self._check_restorable(volume, target, wanted, force=force)
-            volumes.append((volume, target))
-        return [
-            self._begin(
-                volume,
-                kind="restore",
-                target=node.id,
-                steps=self._list_restore_steps(volume),
-                existing="keep",
-                forced=force,
-                backup=backup,
-                backup_id=wanted[volume.id][0],
-                backup_of=wanted[volume.id][1],
-            )
-            for volume, node in volumes
-        ]
-
-    def plan_copy_restore(self, copies: Mapping[str, KeptCopy], *, force: bool) -> list[ManagedVolume]:
-        """Restore each volume from a kept copy, on the node that has it. The copy stays."""
-        changed = []
-        for name, copy in copies.items():
-            node = self._view.nodes.get(copy.node_id)
-            if node is None:
-                host = managed.get_hostname(self._view, copy.node_id)
-                raise FailedPrecondition(f"node {host} has left the swarm")
-            volume, _ = self._load_for_restore(name, node, "rsync")
-            if managed.is_lost(self._view, volume):  # its task waits anyway, and a move can follow
-                self._check_fenced(volume, force=force)
-            else:
-                self._check_restorable(volume, node, copies, force=force)
-            steps = ("clone", *self._list_restore_steps(volume)[1:])
-            changed.append(
-                self._begin(
-                    volume,
-                    kind="restore",
-                    target=node.id,
-                    steps=steps,
-                    existing="keep",
-                    forced=force,
-                    copy=copy,
-                )
-            )
-        return changed
-
-    def _check_restorable(
-        self, volume: ManagedVolume, target: Node, together: Container[str], *, force: bool
-    ) -> None:
-        connected = data_map.list_group(self._view, volume.id, "writers")[1:]
-        siblings = (name for name in connected if name not in together)
-        if any(node.id != target.id for node in data_map.list_holders(self._view, siblings)):
-            raise FailedPrecondition(
-                f"the service's other volumes are on another node. Restore {volume.id} on that node, and "
-                "then move all of them"
-            )
-        self._check_fenced(volume, force=force)
-
-    def _load_for_restore(self, name: str, target: Node | None, tool: str) -> tuple[ManagedVolume, Node]:
-        _check_path_known(self._view, name)
-        try:
-            volume = self.load(name, target.id if target and self._is_unclaimed_copy(name, target) else "")
-        except NotFound:
-            target = target or self._choose_restore_target(name)
-            volume = self.create(name, target.id, epoch=0)
-        if volume.lookup and not volume.epoch:  # its owner has only run the lookup
-            target = target or self._choose_restore_target(name)
-            volume = replace(volume, owner=target.id, hostname=managed.get_hostname(self._view, target.id))
-        target = target or self._choose_restore_target(name, volume)
-        self._check_target(volume, target, tool)
-        self._check_plain(replace(volume, owner=target.id))
-        if volume.replicated:
-            check_tool(target, "btrfs")
-        return volume, target
-
-    def _list_restore_steps(self, volume: ManagedVolume) -> tuple[str, ...]:
-        """A lost owner cannot seal. Its volume waits instead, to stay in step with the rest of its group."""
-        owner, steps = self._view.nodes.get(volume.owner), operations.STEPS["restore"]
-        tasks = data_map.list_slot_tasks(self._view, data_map.list_writers(self._view, volume.id))
-        if not any(task.ready for task in tasks):  # the image only shortens the stop of a running task
-            steps = tuple(step for step in steps if step != "image")
-        if owner is None or lost_node(owner):
-            return tuple("stop" if step == "seal" else step for step in steps)
-        check_tool(owner, "")
-        return steps
-
     def plan_cancellation(self, name: str, *, force: bool) -> list[ManagedVolume]:
         volume = self._view.volumes.get(name) or self.load(name)
         operation = volume.operation
@@ -233,27 +126,6 @@ class VolumePlanner(OperationPlanner):
         if last and last.error and self._now < last.finished_at + FAILURE_MEMORY:
             operation = replace(operation, failures=last.failures + 1)
         return operations.begin(volume, operation, self._now)
-
-    def _is_unclaimed_copy(self, name: str, node: Node) -> bool:
-        return not data_map.list_owners(self._view, name, PlaceEvidence.STORED) and has_copy(node, name)
-
-    def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
-        """Return the node to which the task is bound, even if that is unsuitable, or else the best one."""
-        owner = self._view.nodes.get(volume.owner) if volume else None
-        nodes = data_map.list_holders(self._view, data_map.list_group(self._view, name, "writers")[1:])
-        nodes += [owner] if owner and not lost_node(owner) else []
-        pooled = volume is not None and volume.replicated
-        ranked = self.list_candidates(name, "restic") or self.list_candidates(name, "restic", [name])
-        nodes += [node for node in ranked if not pooled or "btrfs" in node.description.volume_tools]
-        if not nodes:
-            tools = "restic and a btrfs pool" if pooled else "restic"
-            text = f"no active node has {tools} and can run the tasks of volume {name}"
-            users, rows = data_map.list_users(self._view, name), self._usage.rows.values()
-            equipped = (n for n in rows if takes_tasks(n) and "restic" in n.description.volume_tools)
-            if misfit := min(filter(None, (self._describe_refusal(users, n) for n in equipped)), default=""):
-                text = f"no node can take volume {name}: {misfit}. Change the service or the node, and repeat"
-            raise FailedPrecondition(text)
-        return nodes[0]
 
     def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
         if (copy := other_copies.map_former(volume).get(target.id)) is None:
@@ -309,12 +181,3 @@ class VolumePlanner(OperationPlanner):
                 f"a task may still be writing to volume {volume.id} on {volume.hostname}. That node is "
                 "down, but its tasks may not have stopped. Make sure that the host is off, then pass --force"
             )
-
-
-def _check_path_known(view: View, name: str) -> None:
-    """Only a service's label has the directory. Without it, a restore would fill a Docker volume instead."""
-    if is_path_volume(name) and not managed.find_host_path(view, name):
-        raise FailedPrecondition(
-            f"{name} is a host path, and no service backs it up. Deploy its stack with 0 replicas first, or "
-            "restore it as another volume with --backup-of"
-        )

@@ -9,7 +9,7 @@ from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup, VolumeOperation
 from swarm_agent.data.departures import losses, project_files
 from swarm_agent.data.engine.steps import RETRY
-from swarm_agent.data.operations import advice, operations, planning
+from swarm_agent.data.operations import advice, operations
 from tests.lib.data_world import (
     BACKUP,
     GLOBAL,
@@ -33,7 +33,7 @@ BACKED_UP = {"last_backup": VolumeBackup(id="b1", at=SAVED)}
 
 @pytest.fixture
 def world(world, monkeypatch):
-    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+    monkeypatch.setattr("swarm_agent.data.kinds.restore.check_secrets", lambda *_: None)
     world.lose("n1")
     return world
 

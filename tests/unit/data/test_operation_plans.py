@@ -12,6 +12,7 @@ from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.backups.restore import kept_copies, restores
 from swarm_agent.data.kinds.adopt import plan_adoption
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
+from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
 from tests.lib.data_world import (
@@ -46,8 +47,8 @@ def list_steps(volumes):
 
 
 def restore(world, target="", name="a", **more):
-    return world.planner.plan_restore(
-        name, world.store.nodes.get(target), POLICY, "latest", name, force=False, **more
+    return plan_restore(
+        world.planner, name, world.store.nodes.get(target), POLICY, "latest", name, force=False, **more
     )
 
 
@@ -271,12 +272,12 @@ def test_kept_copies_of_a_task_are_restored_from_one_instant(world):
     ):
         with refused(error):
             match(wanted, node)
-    planned = world.planner.plan_copy_restore(match("a", "n2"), force=False)
+    planned = plan_copy_restore(world.planner, match("a", "n2"), force=False)
     assert list_steps(planned) == dict.fromkeys("ab", "clone stop seal activate")
     with refused("other volumes are on another node"):
-        world.planner.plan_copy_restore(match("a", "n4", alone=True), force=False)
+        plan_copy_restore(world.planner, match("a", "n4", alone=True), force=False)
     world.lose("n1")
-    assert list_steps(world.planner.plan_copy_restore(match("a", "n4", alone=True), force=False)) == {
+    assert list_steps(plan_copy_restore(world.planner, match("a", "n4", alone=True), force=False)) == {
         "a": "clone stop stop activate"
     }
 
@@ -321,7 +322,8 @@ def test_data_outside_the_volume_refuses_a_stop_or_is_listed_as_omitted(world, l
     backup = managed.find_backup(world.store, "a") if kind == "backup" else None
     running = operate(kind, "n1", "check", "backup" if labels in (SNAPSHOT, DUMP) else "stop", backup=backup)
     sent = VolumeReport(id="", outside=(OutsideData(path="/m0/x", **place),))
-    _, operation = outside_data.apply_check(world.store, world.record("a", "n1"), *running, sent)
+    apply = outside_data.apply_restore_check if kind == "restore" else outside_data.apply_check
+    _, operation = apply(world.store, world.record("a", "n1"), *running, sent)
     assert (
         outcome in operation.error
         if isinstance(outcome, str)

@@ -16,7 +16,7 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
-from swarm_agent.data.operations import planning
+from swarm_agent.data.kinds.restore import plan_restore
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import PREFER
 
@@ -75,14 +75,14 @@ def test_source_of_a_move_is_kept_after_a_failover_to_an_older_snapshot(swarm):
 
 
 def test_restore_does_not_discard_a_standby_with_the_last_copy(swarm, monkeypatch):
-    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+    monkeypatch.setattr("swarm_agent.data.kinds.restore.check_secrets", lambda *_: None)
     swarm.start(REPLICATED)
     swarm.report("n3", volume_tools=("btrfs", "restic"))
     swarm.remove_node("n1")
     request = ("data", None, BackupPolicy(repository="/backups", secret="password"), "latest", "data")
     with pytest.raises(UserError, match="standby on n2 may have the last copy"):
-        swarm.planner.plan_restore(*request, force=False)
-    assert swarm.planner.plan_restore(*request, force=True)
+        plan_restore(swarm.planner, *request, force=False)
+    assert plan_restore(swarm.planner, *request, force=True)
 
 
 def start_without_backups(swarm):

@@ -9,6 +9,7 @@ from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
+from swarm_agent.data.kinds.restore import plan_restore
 from swarm_agent.data.map.managed import find_backup
 from swarm_agent.data.operations import planning, selection
 from tests.lib.data_world import BACKUP, MOVES, STANDBYS, keep, operate
@@ -16,7 +17,7 @@ from tests.lib.data_world import BACKUP, MOVES, STANDBYS, keep, operate
 
 @pytest.fixture(autouse=True)
 def without_secrets(monkeypatch):
-    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+    monkeypatch.setattr("swarm_agent.data.kinds.restore.check_secrets", lambda *_: None)
 
 
 def plan(world):
@@ -29,7 +30,7 @@ def refused(text):
 
 def restore(world, target="", force=False):
     node, backup = world.store.nodes.get(target), find_backup(world.store, "a")
-    return plan(world).plan_restore("a", node, backup, "b1", "old", force=force)[0].operation
+    return plan_restore(plan(world), "a", node, backup, "b1", "old", force=force)[0].operation
 
 
 def lose_owner(world, **more):

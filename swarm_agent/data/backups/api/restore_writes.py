@@ -29,6 +29,7 @@ from swarm_agent.data.backups.api.restore_views import PLAN, PlannedVolumeView, 
 from swarm_agent.data.backups.control import backups, coverage
 from swarm_agent.data.backups.restore import kept_copies, lookups, plans, restores
 from swarm_agent.data.backups.restore.plans import RestoreRemark
+from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.operations import operations, planning
 
 OPERATIONS = ("restore", PLAN)
@@ -245,11 +246,11 @@ def _begin(
         copies = kept_copies.match_copies(
             store, volume, command.copy, node_id, alone=command.alone, whole_group=command.whole_group
         )
-        return planner.plan_copy_restore(copies, force=command.force)
+        return plan_copy_restore(planner, copies, force=command.force)
     backup, own = _complete_backup(store, command), sources[name]
     companions = {other: source.id for other, source in sources.items() if other != name}
-    changed = planner.plan_restore(
-        name, node, backup, own.id, own.backup_of, force=command.force, companions=companions
+    changed = plan_restore(
+        planner, name, node, backup, own.id, own.backup_of, force=command.force, companions=companions
     )
     return [
         operations.update(volume, replace(volume.operation, backup_of=sources[volume.id].backup_of))

@@ -67,9 +67,6 @@ def apply_check(
         return volume, operation
     if report.outside is not None:
         volume = replace(volume, outside=report.outside)
-    if operation.kind == "restore":
-        error = _find_restore_error(view, volume, force=operation.forced) if report.outside else ""
-        return volume, replace(operation, error=error)
     places = [place for place in list_places(view, volume) if place.has_data]
     if operation.backup is None or operation.backup.consistency != "snapshot":
         places = [place for place in places if place.kind != "host" or operation.backup is None]
@@ -80,6 +77,16 @@ def apply_check(
     if operation.backup is not None and operation.backup.consistency == "dump":
         return volume, operation
     return volume, replace(operation, omitted=tuple(place.path for place in places))
+
+
+def apply_restore_check(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
+) -> tuple[ManagedVolume, VolumeOperation]:
+    """Return the records after a restore's ``check``. The operation has an error if it would discard data."""
+    if report.outside is None or not is_supported(view, volume):
+        return volume, operation
+    volume = replace(volume, outside=report.outside)
+    return volume, replace(operation, error=_find_restore_error(view, volume, force=operation.forced))
 
 
 def list_endangered(view: View, volume: ManagedVolume) -> list[OutsideData]:

@@ -293,7 +293,7 @@ def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, force, pat
     shop.record(outside=places, operations=(operation,))
     (begun,) = restores.align_steps(shop.view, [shop.view.volumes.get("data")])
     report = VolumeReport(id="1", done=True, outside=places)
-    error = outside_data.apply_check(shop.view, begun, begun.operation, report)[1].error
+    error = outside_data.apply_restore_check(shop.view, begun, begun.operation, report)[1].error
     assert f"because {refused} is" in error if refused else not error
     assert ("--force" in error) == (not force)
     warnings = shop.list_warnings("data", force=force)

@@ -205,9 +205,7 @@ def test_departure_becomes_final_just_before_data_is_replaced(world, departure, 
         is_due,
         False,
     )
-    assert finality.is_cancelled(world.store, volume, volume.operation) == (
-        departure in (None, Departure(mode=ABSENT))
-    )
+    assert finality.is_cancelled(world.store, volume) == (departure in (None, Departure(mode=ABSENT)))
 
 
 def test_lost_host_may_return_until_its_departure_is_final(world):

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
+from swarm_agent.data.kinds.restore import plan_restore
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage
-from swarm_agent.data.operations import planning
 from tests.unit.data.test_managed_volumes import MOVES, ManagedSwarm
 
 RESPONSES = {
@@ -21,7 +21,7 @@ RESPONSES = {
 
 @pytest.fixture
 def plan_fetch(monkeypatch):
-    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+    monkeypatch.setattr("swarm_agent.data.kinds.restore.check_secrets", lambda *_: None)
 
     def plan(node):
         swarm = ManagedSwarm()
@@ -29,7 +29,7 @@ def plan_fetch(monkeypatch):
         swarm.report(node, volume_tools=("restic",), volumes=("data",))
         policy = BackupPolicy(repository="/backups", secret="password")
         swarm.write(
-            *swarm.planner.plan_restore("data", swarm.node(node), policy, "latest", "data", force=False)
+            *plan_restore(swarm.planner, "data", swarm.node(node), policy, "latest", "data", force=False)
         )
         return next(step for step in list_steps(swarm.store, node) if step.action == "fetch")
 

@@ -7,6 +7,7 @@ from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.adopt import ADOPT
 from swarm_agent.data.kinds.failover import FAILOVER
+from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.kinds.prune import PRUNE
 from swarm_agent.data.kinds.remove import REMOVE
@@ -17,6 +18,7 @@ from swarm_agent.data.kinds.undo import UNDO
 _KINDS: dict[str, OperationKind] = {
     ADOPT.name: ADOPT,
     FAILOVER.name: FAILOVER,
+    LOOKUP.name: LOOKUP,
     MOVE.name: MOVE,
     PRUNE.name: PRUNE,
     REMOVE.name: REMOVE,

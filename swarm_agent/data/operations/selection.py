@@ -19,6 +19,7 @@ from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
+from swarm_agent.data.kinds.lookup import dismiss_backups
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
 from swarm_agent.data.operations import operations
 from swarm_agent.data.placement.host_paths import build_filter, replace_filter
@@ -57,7 +58,7 @@ def accept_copies(store: Store, selected: list[VolumeClaim]) -> list[ManagedVolu
     displaces = volume is not None and lookups.get_state(volume) == "late"
     changed: list[ManagedVolume | VolumeClaim] = []
     if volume is not None and displaces:
-        changed.append(lookups.accept(volume))
+        changed.append(dismiss_backups(volume))
     for claim in selected:
         accepted = replace(claim, previous=(), restored=False)
         # No node reports that a host directory was deleted.
@@ -190,14 +191,14 @@ def switch_claims(
     is_known = is_known and name not in node.description.empty_volumes
     chosen = [replace(claim, previous=(), restored=False) for claim in chosen]
     if volume and volume.lookup and not volume.epoch:  # no data is replaced
-        rows.append(lookups.accept(replace(volume, owner=node.id, hostname=target.hostname)))
+        rows.append(dismiss_backups(replace(volume, owner=node.id, hostname=target.hostname)))
     elif volume and lookups.is_waiting(volume) and not replaced:
-        rows.append(lookups.accept(volume))
+        rows.append(dismiss_backups(volume))
     elif volume and replaced:
         # A standby that is down cannot take over. Its snapshot becomes a kept copy.
         if managed.list_promotable(store, volume) and (warning := managed.find_last_standbys(store, volume)):
             raise FailedPrecondition(f"{warning} first")
-        volume = lookups.accept(volume) if lookups.is_waiting(volume) else volume
+        volume = dismiss_backups(volume) if lookups.is_waiting(volume) else volume
         rows.append(operations.switch_copy(store, volume, node.id, store.now))
         chosen += [c for c in others if c.current.node_id == volume.owner and not c.retired]
     for claim in chosen:

@@ -11,6 +11,7 @@ from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeB
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import first_backups
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.map import data_map
 from swarm_agent.data.operations import policies, selection
 from tests.lib.data_world import (
@@ -289,11 +290,11 @@ def test_task_waits_unless_the_lookup_finds_no_backups(world, sent, state, code,
     for outcome in (None, "lookup"):
         assert "is being checked" in find_obstacle().text
         assert run(world) == outcome
-    volume, error = lookups.apply_report(
-        world.volume(), world.volume().operation, VolumeReport(id="", **sent)
+    volume, operation = LOOKUP.record_report(
+        world.store, world.volume(), world.volume().operation, VolumeReport(id="", **sent), 0
     )
     world.write(volume)
-    assert (volume.lookup.state, error, list(dict(lookups.list_problems(volume)))) == (
+    assert (volume.lookup.state, operation.error, list(dict(lookups.list_problems(volume)))) == (
         state,
         "",
         code.split(),

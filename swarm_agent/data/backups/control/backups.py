@@ -385,9 +385,7 @@ def complete_step(
     backup = step.backup
     if operation.kind == "rekey" and operation.forced:
         step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
-    is_renamed = backup is not None and operation.kind != "restore" and has_other_secret(volume, backup)
-    if is_renamed and not _is_state_secret(view, volume.backup_secret):
-        step = add_former_secret(view, step, volume.backup_secret)
+    step = add_renamed_secret(view, volume, step)
     if operation.kind != "backup" or backup is None:
         return step
     if not volume.history:
@@ -411,6 +409,14 @@ def _drop_later_passwords(view: View, step: VolumeStep, at: int) -> VolumeStep:
     if not known:
         return step
     return replace(step, password=known[0], former_passwords=known[1 : FORMER_PASSWORDS + 1])
+
+
+def add_renamed_secret(view: View, volume: ManagedVolume, step: VolumeStep) -> VolumeStep:
+    """Let a step use the secret that last opened the repository, unless that protects the swarm's state."""
+    is_renamed = step.backup is not None and has_other_secret(volume, step.backup)
+    if is_renamed and not _is_state_secret(view, volume.backup_secret):
+        return add_former_secret(view, step, volume.backup_secret)
+    return step
 
 
 def _is_state_secret(view: View, name: str) -> bool:

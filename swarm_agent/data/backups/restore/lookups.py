@@ -78,13 +78,6 @@ def set_state(volume: ManagedVolume, state: str, error: str = "") -> ManagedVolu
     return replace(volume, lookup=replace(volume.lookup, state=state, error=error))
 
 
-def accept(volume: ManagedVolume) -> ManagedVolume:
-    """The record once an operator has decided against the backups, even after a restore has failed."""
-    results = {kind: result for kind, result in volume.results.items() if kind not in ("restore", "backup")}
-    running = tuple(operation for operation in volume.operations if operation.kind != "lookup")
-    return replace(set_state(volume, "none"), results=results, operations=running)
-
-
 def is_waiting(volume: ManagedVolume) -> bool:
     return get_state(volume) in ("due", *MAY_HAVE_BACKUPS)
 
@@ -209,7 +202,7 @@ def list_first_steps(members: list[ManagedVolume]) -> tuple[str, ...]:
 def apply_report(
     volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
 ) -> tuple[ManagedVolume, str]:
-    """The record after a successful step, and the error that ends a backup."""
+    """Return the record after a successful step, and the error that the found backups are to a new one."""
     step, backup = operation.steps[0], operation.backup
     if volume.lookup is None or backup is None or step not in ("lookup", "backup"):
         return volume, ""
@@ -225,7 +218,7 @@ def apply_report(
     other = report.backup_of if report.backup_of in list_other_names(volume.id) else ""
     volume = replace(volume, lookup=replace(volume.lookup, location=backup.repository, backup_of=other))
     volume = set_state(volume, "found" if is_waiting(volume) else "late", error)
-    return volume, describe(volume) if operation.kind == "backup" else ""
+    return volume, describe(volume)
 
 
 def note_failure(view: View, volume: ManagedVolume, error: str) -> ManagedVolume:

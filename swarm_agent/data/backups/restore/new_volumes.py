@@ -10,14 +10,14 @@ from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.stored.volume_records import BackupLookup, ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.stored.volume_records import BackupLookup, ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_shared
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.kinds.lookup import plan_lookup
 from swarm_agent.data.map import claims, data_map, managed, node_ranking
 from swarm_agent.data.map.data_map import PlaceEvidence
-from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
 
 RETRY = 30 * SECOND  # while the repository cannot be read
@@ -103,10 +103,7 @@ def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> Mana
         check_secrets(tx.view, backup)
     except UserError as error:
         return lookups.set_state(volume, "unreadable", str(error))
-    operation = VolumeOperation(
-        id=tx.new_id(), kind="lookup", target=volume.owner, backup=backup, automatic=True
-    )
-    return operations.begin(volume, operation, tx.now)
+    return plan_lookup(volume, backup, tx.new_id(), tx.now)
 
 
 def _place(tx: Transaction, volume: ManagedVolume) -> bool:

@@ -23,6 +23,8 @@ from swarm_agent.data.backups.control import backup_results, backups, coverage, 
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import restores
 from swarm_agent.data.failover import stack_standbys
+from swarm_agent.data.kinds.lookup import LOOKUP
+from swarm_agent.data.kinds.restore import RESTORE
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import admission
 from tests.lib.data_world import (
@@ -291,7 +293,8 @@ def test_former_secret_opens_the_repository_unless_it_protects_the_state(world, 
     assert backups.list_former_passwords(world.store, replace(POLICY, secret=secret)) == (b"one",)
     volume = world.record("a", "n1", repository=repository(), backup_secret=secret)
     step = VolumeStep(id="", action=kind, backup=POLICY, password=b"key")
-    step = backups.complete_step(world.store, volume, *operate(kind, "n1", forced=True), step)
+    running = operate(kind, "n1", forced=True)
+    step = (RESTORE if kind == "restore" else LOOKUP).build_step(world.store, volume, *running, step)
     assert (step.former_passwords, step.remove_keys) == (former, False)
 
 

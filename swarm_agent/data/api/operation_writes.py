@@ -36,6 +36,7 @@ from swarm_agent.data.engine.planning import ENABLE
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
@@ -136,7 +137,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
         case "verify":
             return planner.plan_verification(planner.load(name), command.backup_id, loads=command.load)
         case "rekey":
-            changed = planner.plan_rekey(planner.load(name), remove=force)
+            changed = plan_rekey(planner, planner.load(name), remove=force)
             if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run
                 writers = (user.service for user in data_map.list_writers(store, name))
                 state_backups.check_key_removal(store, complete_backup(store, None, name), writers)

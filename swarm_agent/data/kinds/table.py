@@ -10,6 +10,7 @@ from swarm_agent.data.kinds.failover import FAILOVER
 from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.kinds.prune import PRUNE
+from swarm_agent.data.kinds.rekey import REKEY
 from swarm_agent.data.kinds.remove import REMOVE
 from swarm_agent.data.kinds.replicate import REPLICATE
 from swarm_agent.data.kinds.restore import RESTORE
@@ -21,6 +22,7 @@ _KINDS: dict[str, OperationKind] = {
     LOOKUP.name: LOOKUP,
     MOVE.name: MOVE,
     PRUNE.name: PRUNE,
+    REKEY.name: REKEY,
     REMOVE.name: REMOVE,
     REPLICATE.name: REPLICATE,
     RESTORE.name: RESTORE,

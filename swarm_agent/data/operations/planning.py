@@ -57,11 +57,6 @@ class VolumePlanner(OperationPlanner):
         check_secrets(self._view, backup)
         return backup
 
-    def plan_rekey(self, volume: ManagedVolume, *, remove: bool = False) -> list[ManagedVolume]:
-        backup = self._require_backup(volume)
-        self._check_source(volume, "restic")
-        return [self._begin(volume, kind="rekey", target=volume.owner, backup=backup, forced=remove)]
-
     def plan_backup(
         self, volume: ManagedVolume, *, force: bool = False, accept_size: bool = False
     ) -> list[ManagedVolume]:

@@ -26,6 +26,7 @@ from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.adopt import plan_adoption, plan_reattachment
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation
+from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -271,4 +272,4 @@ class VolumePolicyPass:
         backup = managed.find_backup(view, self._name)
         at = backups.find_rekey_time(view, volume, backup) if backup and not volume.lost_at else 0
         if at and self._is_due(at):
-            self._start("rekey", self._planner.plan_rekey)
+            self._start("rekey", partial(plan_rekey, self._planner))

@@ -12,6 +12,7 @@ from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.backups.restore import kept_copies, restores
 from swarm_agent.data.kinds.adopt import plan_adoption
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
+from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
@@ -93,7 +94,7 @@ def test_impossible_backup_is_refused(world, labels, error):
 def test_rekey_and_verification_do_only_what_is_asked(world):
     world.declare("db", "a", BACKUP)
     volume = world.record("a", "n1")
-    assert not world.planner.plan_rekey(volume)[0].operation.forced
+    assert not plan_rekey(world.planner, volume)[0].operation.forced
     assert world.planner.plan_verification(volume, "latest")[0].verification.load is None
     assert world.planner.plan_cancellation("a", force=False) == []
     world.write(*world.planner.plan_verification(volume, "latest", loads=True))

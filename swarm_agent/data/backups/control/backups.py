@@ -383,8 +383,6 @@ def complete_step(
 ) -> VolumeStep:
     """Add what protects the repository's earlier backups."""
     backup = step.backup
-    if operation.kind == "rekey" and operation.forced:
-        step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
     step = add_renamed_secret(view, volume, step)
     if operation.kind != "backup" or backup is None:
         return step
@@ -400,15 +398,6 @@ def complete_step(
         started_at=operation.started_at,
         may_freeze=True,
     )
-
-
-def _drop_later_passwords(view: View, step: VolumeStep, at: int) -> VolumeStep:
-    """Keep the key that was the newest at the request: the state in the target may lack a later password."""
-    versions = list_versions(view, step.backup.secret) if step.backup else []
-    known = tuple(dict.fromkeys(content.data for content in versions if content.created_at <= at))
-    if not known:
-        return step
-    return replace(step, password=known[0], former_passwords=known[1 : FORMER_PASSWORDS + 1])
 
 
 def add_renamed_secret(view: View, volume: ManagedVolume, step: VolumeStep) -> VolumeStep:
@@ -433,9 +422,6 @@ def has_other_secret(volume: ManagedVolume, backup: BackupPolicy) -> bool:
 def apply_report(volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport) -> ManagedVolume:
     """Record what a successful step has stored."""
     known = volume.repository
-    if operation.backup is not None and operation.kind == "rekey" and volume.backup_secret:
-        is_known = known is not None and known.location == operation.backup.repository
-        return replace(volume, backup_secret=operation.backup.secret) if is_known else volume
     if operation.backup is None or operation.steps[0] != "backup" or not report.backups:
         return volume
     if not operation.backup_id:  # otherwise it has yet to be verified

@@ -24,6 +24,7 @@ from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import restores
 from swarm_agent.data.failover import stack_standbys
 from swarm_agent.data.kinds.lookup import LOOKUP
+from swarm_agent.data.kinds.rekey import REKEY
 from swarm_agent.data.kinds.restore import RESTORE
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import admission
@@ -315,7 +316,11 @@ def test_backup_records_its_repository_and_the_secret_that_opens_it(
         "a", "n1", repository=repository(location, damage="pack", failures=1), backup_secret="old"
     )
     running = operate(kind, "n1", kind, "end", backup=POLICY, forced=forced, started_at=LAST.at)
-    volume = backups.apply_report(volume, *running, VolumeReport(id="", backups=(LAST,), other_writer=LAST))
+    sent = VolumeReport(id="", backups=(LAST,), other_writer=LAST)
+    if kind == "rekey":
+        volume, _ = REKEY.record_report(world.store, volume, *running, sent, 0)
+    else:
+        volume = backups.apply_report(volume, *running, sent)
     assert (volume.backup_secret, volume.repository.health, volume.awaits_first_backup) == (
         secret,
         BackupHealth(**health),

@@ -20,8 +20,9 @@ from swarm_agent.core.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, StateBackup, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import Change
-from swarm_agent.data.backups.control import backups, state_backups, state_changes
+from swarm_agent.data.backups.control import state_backups, state_changes
 from swarm_agent.data.backups.control.schedule import FailedBackup
+from swarm_agent.data.kinds.rekey import REKEY
 
 START = 1000 * 24 * HOUR
 POLICY = BackupPolicy(repository="/backups", secret="state", schedule="@daily", keep=(("last", 7),))
@@ -120,5 +121,5 @@ def test_removal_of_keys_ignores_a_password_from_after_the_request():
     view.contents, view.nodes = SimpleNamespace(by=lambda *_: contents), {}
     operation = volume_records.VolumeOperation(id="1", kind="rekey", target="n", forced=True, started_at=2)
     step = VolumeStep(id="1", action="rekey", backup=POLICY, password=b"3", former_passwords=(b"2", b"1"))
-    step = backups.complete_step(view, VOLUME, operation, step)
+    step = REKEY.build_step(view, VOLUME, operation, step)
     assert (step.remove_keys, step.password, step.former_passwords) == (True, b"2", (b"1",))

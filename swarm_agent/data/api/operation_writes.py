@@ -38,6 +38,7 @@ from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.remove import plan_removal
+from swarm_agent.data.kinds.verify import plan_verification
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import planning, selection, stack_data
@@ -135,7 +136,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
         case "backup":
             return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":
-            return planner.plan_verification(planner.load(name), command.backup_id, loads=command.load)
+            return plan_verification(planner, planner.load(name), command.backup_id, loads=command.load)
         case "rekey":
             changed = plan_rekey(planner, planner.load(name), remove=force)
             if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run

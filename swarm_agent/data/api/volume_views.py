@@ -42,6 +42,7 @@ from swarm_agent.data.failover import switchover
 from swarm_agent.data.findings import volume_data
 from swarm_agent.data.findings.managed_volumes import is_broken
 from swarm_agent.data.host_names.slots import has_own_name
+from swarm_agent.data.kinds import verify
 from swarm_agent.data.map import claims, data_map, managed, other_copies
 from swarm_agent.data.operations import advice
 
@@ -461,7 +462,7 @@ def _add_record(
 ) -> SwarmVolumeView:
     policy, backup = data_map.find_policy(store, volume.id), managed.find_backup(store, volume.id)
     if reading := volume.verification:
-        progress = live.progress.get(verification.make_step_id(reading))
+        progress = live.progress.get(verify.make_step_id(reading))
         view = replace(view, verification=_show_operation(store, reading, progress))
     if managed.is_lost(store, volume):
         view = replace(view, newer_copy=_show_newer_copy(store, volume))

@@ -39,7 +39,7 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.steps import TRANSFERS, get_rule
 from swarm_agent.data.failover import owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
-from swarm_agent.data.kinds import table, undo
+from swarm_agent.data.kinds import table, undo, verify
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
@@ -74,7 +74,7 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
         if surveys.is_due(store, volume, node_id):
             yield surveys.build_step(volume, node_id)
         if (reading := volume.verification) and reading.backup and reading.target == node_id:
-            step = add_credentials(store, verification.build_step(volume, reading), reading.backup)
+            step = add_credentials(store, verify.build_step(volume, reading), reading.backup)
             step = _add_load(store, step, node_id) if reading.load else step
             yield verification.complete_step(volume, step)
         if node_id == volume.owner and (container := outside_data.find_uninspected(store, volume)):
@@ -339,7 +339,7 @@ def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
     if volume is None:
         return set()
     ids = {operations.make_step_id(volume, o) for o in volume.operations}
-    return ids | {verification.make_step_id(volume.verification)} if volume.verification else ids
+    return ids | {verify.make_step_id(volume.verification)} if volume.verification else ids
 
 
 def _list_reported_ids(ids: tuple[str, ...] | None) -> tuple[str, ...] | None:
@@ -516,7 +516,7 @@ class VolumeDispatcher(SessionPart):
         if now < since + RENEWAL_S or transferred == before:
             return
         period = int((now - since) * defaults.SECOND)
-        changed = verification.postpone(operations.postpone(volume, step.id, period), step.id, period)
+        changed = verify.postpone(operations.postpone(volume, step.id, period), step.id, period)
         write = Group(f"volume/{volume.id}", (Put(changed, volume.version),))
         if changed != volume and (await self._propose((write,))).accepted[0] and step.id in self._renewals:
             self._renewals[step.id] = (now, transferred)
@@ -531,7 +531,7 @@ class VolumeDispatcher(SessionPart):
     async def _store_result(self, name: str, node_id: str, report: VolumeReport) -> None:
         def apply(volume: ManagedVolume) -> ManagedVolume:
             volume = operations.apply_report(self._store, volume, node_id, report, now=self._now())
-            volume = verification.apply_report(volume, node_id, report, self._now())
+            volume = verify.apply_report(volume, node_id, report, self._now())
             volume = outside_data.apply_inspection(self._store, volume, report)
             return surveys.apply_report(self._store, volume, node_id, report)
 

@@ -30,7 +30,7 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
 from swarm_agent.data.engine.steps import compute_deadline, get_rule
 from swarm_agent.data.failover import owners, standby_pools, writes
-from swarm_agent.data.kinds import arrival, table
+from swarm_agent.data.kinds import arrival, table, verify
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed
 
@@ -180,7 +180,7 @@ def _enter(
     if verification.is_skipped(volume, operation):
         operation = replace(operation, done=True)
     elif steps[0] == "repair":
-        volume = verification.cancel(volume, now, "a backup has begun to repair the repository")
+        volume = verify.cancel(volume, now, "a backup has begun to repair the repository")
     hold = get_rule(operation).hold
     holds = operation.holds if hold == "unchanged" else hold == "begins"
     operation = replace(operation, holds=holds, deadline=compute_deadline(operation, now))

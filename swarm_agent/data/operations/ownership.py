@@ -24,12 +24,12 @@ from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Servi
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy, is_directory, uses_volumes
 from swarm_agent.core.store import Change, Store
-from swarm_agent.data.backups.control import backups, verification
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.engine import lockstep
 from swarm_agent.data.engine.steps import RETRY, compute_deadline
 from swarm_agent.data.failover import leasing, owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_restored
-from swarm_agent.data.kinds import arrival, replicate, table, undo
+from swarm_agent.data.kinds import arrival, replicate, table, undo, verify
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data
 from swarm_agent.data.operations import operations
@@ -169,7 +169,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if volume.operation is None and _is_obsolete(tx, volume):
         tx.delete(volume)
         return True
-    if replicate.advance(tx, volume) or verification.advance(tx, volume):
+    if replicate.advance(tx, volume) or verify.advance(tx, volume):
         return True
     store, changed = tx.view.base, volume
     if volume.operation is None and not data_map.is_unplaced(store, volume):

@@ -17,10 +17,11 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.data.backups.control import backups, dump_loads, verification
+from swarm_agent.data.backups.control import backups, verification
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_tool
+from swarm_agent.data.kinds import verify
 from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import operations
@@ -86,18 +87,11 @@ class VolumePlanner(OperationPlanner):
             changed.append(backups.assign_history(begun, self._blank.id))
         return changed
 
-    def plan_verification(
-        self, volume: ManagedVolume, backup_id: str, *, loads: bool = False
-    ) -> list[ManagedVolume]:
-        operation = replace(self._blank, backup=self._require_backup(volume), backup_id=backup_id)
-        load = dump_loads.plan_requested(self._view, volume) if loads else None
-        return [verification.begin(self._view, volume, replace(operation, load=load), self._now)]
-
     def plan_cancellation(self, name: str, *, force: bool) -> list[ManagedVolume]:
         volume = self._view.volumes.get(name) or self.load(name)
         operation = volume.operation
         if operation is None:
-            return [verification.cancel(volume, self._now)] if volume.verification else []
+            return [verify.cancel(volume, self._now)] if volume.verification else []
         members = operations.list_group(self._view, volume)
         if any(operations.is_irrevocable(*member) for member in members):
             busy = (other.target for _, other in members if not other.done and not other.error)

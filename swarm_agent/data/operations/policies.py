@@ -22,7 +22,7 @@ from swarm_agent.data.backups.restore import lookups, new_volumes
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import rules
 from swarm_agent.data.failover.replication import ReplicationPass
-from swarm_agent.data.kinds import undo
+from swarm_agent.data.kinds import undo, verify
 from swarm_agent.data.kinds.adopt import plan_adoption, plan_reattachment
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation
@@ -265,7 +265,7 @@ class VolumePolicyPass:
             self._start("backup", self._planner.plan_backup)
 
     def _verify(self) -> None:
-        verification.start_if_due(self._tx, self._volume, self._id, self._is_due)
+        verify.start_if_due(self._tx, self._volume, self._id, self._is_due)
 
     def _rekey(self) -> None:
         view, volume = self._tx.view, self._volume

@@ -14,6 +14,7 @@ from swarm_agent.data.kinds.adopt import plan_adoption
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
+from swarm_agent.data.kinds.verify import plan_verification
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
 from tests.lib.data_world import (
@@ -95,9 +96,9 @@ def test_rekey_and_verification_do_only_what_is_asked(world):
     world.declare("db", "a", BACKUP)
     volume = world.record("a", "n1")
     assert not plan_rekey(world.planner, volume)[0].operation.forced
-    assert world.planner.plan_verification(volume, "latest")[0].verification.load is None
+    assert plan_verification(world.planner, volume, "latest")[0].verification.load is None
     assert world.planner.plan_cancellation("a", force=False) == []
-    world.write(*world.planner.plan_verification(volume, "latest", loads=True))
+    world.write(*plan_verification(world.planner, volume, "latest", loads=True))
     assert world.volume().verification.load.image == "db"
     assert world.planner.plan_cancellation("a", force=False)[0].results["verify"].error == "cancelled"
 

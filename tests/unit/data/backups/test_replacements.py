@@ -19,6 +19,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.repository import retention, shrinking
 from swarm_agent.data.backups.restore import plans
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds import verify
 from swarm_agent.data.operations import advice
 from swarm_agent.diagnostics.metrics import manager_metrics
 from tests.lib.data_world import BACKUP, DAILY, NOW, POLICY, STOP_BACKUP, operate, repository, result
@@ -116,7 +117,7 @@ def test_backup_of_other_data_does_not_count_for_a_migration(world):
 def test_verification_of_other_data_neither_counts_nor_postpones_the_next(world):
     running = operate("verify", "n1", backup=POLICY, backup_id="latest")[0]
     report = VolumeReport(id="op-verify", backups=(LAST,))
-    volume = verification.apply_report(switch(world, verification=running), "n1", report, NOW)
+    volume = verify.apply_report(switch(world, verification=running), "n1", report, NOW)
     health = volume.repository.health
     assert (volume.results["verify"].error, health.verified, health.attempted_at) == ("", None, 0)
 

@@ -9,6 +9,7 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.data.backups.control import dump_loads, verification
 from swarm_agent.data.backups.control import health as backup_health
 from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.kinds import verify
 from swarm_agent.data.operations import operations
 from tests.lib.data_world import (
     BACKUP,
@@ -30,42 +31,42 @@ LOADED = replace(FAILED, state="loaded")
 STEP = VolumeStep(id="", action="forget", volume="a", backup=POLICY, started_at=5)
 
 
-def verify(world, **fields):
+def begin_verification(world, **fields):
     (operation,) = operate("verify", "", **{"backup": POLICY, "backup_id": "latest"} | fields)
-    return verification.begin(world.store, world.volume(), operation, NOW)
+    return verify.begin(world.store, world.volume(), operation, NOW)
 
 
 def finish(volume, **sent):
-    return verification.apply_report(volume, "n1", VolumeReport(id="op-verify", **sent), NOW)
+    return verify.apply_report(volume, "n1", VolumeReport(id="op-verify", **sent), NOW)
 
 
 def start_if_due(world):
-    world.transact(lambda tx: verification.start_if_due(tx, world.volume(), "op", lambda at: at <= tx.now))
+    world.transact(lambda tx: verify.start_if_due(tx, world.volume(), "op", lambda at: at <= tx.now))
     return world.volume().verification
 
 
 def test_verification_runs_on_the_owner_or_else_a_manager(world):
     world.declare("db", "a", BACKUP, where="!=n4 !=n1")
     world.record("a", "n2")
-    assert verify(world).verification.target == "n2"
+    assert begin_verification(world).verification.target == "n2"
     world.lose("n2")
-    assert verify(world).verification.target == "n4"
-    assert verify(world, load=FAILED).verification.target == "n3"
+    assert begin_verification(world).verification.target == "n4"
+    assert begin_verification(world, load=FAILED).verification.target == "n3"
     world.describe("n3", volume_tools=())
     with refused("without --load"):
-        verify(world, load=FAILED)
+        begin_verification(world, load=FAILED)
 
 
 @pytest.mark.parametrize("steps", [("forget",), ("repair", "verify")])
 def test_verification_waits_for_a_change_of_the_repository_and_for_another_request(world, steps):
     world.record("a", "n1", operations=operate("backup", "n1", *steps))
     with refused("is changing its repository"):
-        verify(world)
+        begin_verification(world)
     world.record("a", "n1", operations=operate("backup", "n1", "backup", "forget"))
-    world.write(verify(world, automatic=True))
-    world.write(verify(world))
+    world.write(begin_verification(world, automatic=True))
+    world.write(begin_verification(world))
     with refused("is being verified"):
-        verify(world)
+        begin_verification(world)
 
 
 @pytest.mark.parametrize(
@@ -78,7 +79,7 @@ def test_verification_waits_for_a_change_of_the_repository_and_for_another_reque
 )
 def test_only_an_undecided_verification_counts_as_a_failure(world, sent, error, health):
     world.record("a", "n1", repository=repository(verified=LAST, failures=1))
-    volume = finish(verify(world), **sent)
+    volume = finish(begin_verification(world), **sent)
     assert (volume.verification, volume.results["verify"].error) == (None, error)
     assert volume.repository == repository(attempted_at=NOW, **health)
 
@@ -90,7 +91,7 @@ def test_verified_older_backup_does_not_displace_the_newest(world):
         repository=repository(verified=LAST, damaged_backups=("bad", "older", "worse")),
         last_backup=LAST,
     )
-    volume = finish(verify(world, backup_id="old", load=FAILED), backups=(OLDER,), load=FAILED)
+    volume = finish(begin_verification(world, backup_id="old", load=FAILED), backups=(OLDER,), load=FAILED)
     assert volume.repository == repository(verified=LAST, damaged_backups=("bad", "worse"))
     assert volume.results["verify"].backup_id == "older"
 
@@ -98,7 +99,7 @@ def test_verified_older_backup_does_not_displace_the_newest(world):
 @pytest.mark.parametrize("location", ["s3:a", "s3:z"])
 def test_health_belongs_to_one_repository(world, location):
     volume = world.record("a", "n1", repository=repository(location, damage="old"))
-    assert finish(verify(world), backups=(LAST,)).repository == volume.repository
+    assert finish(begin_verification(world), backups=(LAST,)).repository == volume.repository
     assert verification.get_health(volume, POLICY) == BackupHealth()
     damage = VolumeReport(id="", damage="pack")
     assert verification.record_damage(world.store, volume, STEP, damage, 9) == volume
@@ -126,7 +127,7 @@ def test_known_damage_of_a_backup_is_not_recorded_again(backup, damage):
 )
 def test_only_a_successful_load_ends_a_failed_one(world, planned, sent, state, is_failed):
     world.record("a", "n1", repository=repository(failed_load=FAILED))
-    volume = finish(verify(world, load=DumpLoad(state=planned)), backups=(LAST,), load=sent)
+    volume = finish(begin_verification(world, load=DumpLoad(state=planned)), backups=(LAST,), load=sent)
     health = volume.repository.health
     assert (health.load and health.load.state, bool(health.failed_load)) == (state, is_failed)
     assert ("does not load" in volume.results["verify"].error) == (state == "failed")
@@ -134,23 +135,21 @@ def test_only_a_successful_load_ends_a_failed_one(world, planned, sent, state, i
 
 def test_verification_without_progress_times_out(world):
     world.record("a", "n1", last_backup=LAST)
-    world.write(verification.postpone(verify(world), "op-verify", MINUTE))
-    assert verification.postpone(world.volume(), "other", MINUTE) == world.volume()
-    assert (
-        verification.apply_report(world.volume(), "n2", VolumeReport(id="op-verify"), NOW) == world.volume()
-    )
-    assert world.transact(lambda tx: verification.advance(tx, world.volume())) == 61 * MINUTE
+    world.write(verify.postpone(begin_verification(world), "op-verify", MINUTE))
+    assert verify.postpone(world.volume(), "other", MINUTE) == world.volume()
+    assert verify.apply_report(world.volume(), "n2", VolumeReport(id="op-verify"), NOW) == world.volume()
+    assert world.transact(lambda tx: verify.advance(tx, world.volume())) == 61 * MINUTE
     world.now += 61 * MINUTE
-    world.transact(lambda tx: verification.advance(tx, world.volume()))
+    world.transact(lambda tx: verify.advance(tx, world.volume()))
     assert world.volume().repository.health.error == "node n1 has made no progress"
 
 
 @pytest.mark.parametrize(("automatic", "errors"), [(True, []), (False, ["node n1 is unavailable"])])
 def test_lost_node_fails_only_a_requested_verification(world, automatic, errors):
     world.record("a", "n1")
-    world.write(verify(world, automatic=automatic))
+    world.write(begin_verification(world, automatic=automatic))
     world.lose("n1")
-    world.transact(lambda tx: verification.advance(tx, world.volume()))
+    world.transact(lambda tx: verify.advance(tx, world.volume()))
     assert (world.volume().verification, [one.error for one in world.volume().results.values()]) == (
         None,
         errors,
@@ -201,7 +200,8 @@ def test_scheduled_verification_needs_a_sound_repository_and_an_idle_owner(world
 def test_older_backups_are_checked_weekly(world, age, backup, number):
     volume = world.record("a", "n1", repository=replace(repository(), checks=3, checked_at=NOW - age))
     assert (
-        verification.build_step(volume, verify(world, backup_id=backup).verification).check_number == number
+        verify.build_step(volume, begin_verification(world, backup_id=backup).verification).check_number
+        == number
     )
 
 
@@ -359,7 +359,7 @@ def test_last_deleted_backups_are_recorded(world):
 
 def test_cancelled_verification_is_not_a_failure_and_skips_its_load(world):
     world.record("a", "n1", last_backup=LAST)
-    health = verification.cancel(verify(world, load=DumpLoad(state="expected")), NOW).repository.health
+    health = verify.cancel(begin_verification(world, load=DumpLoad(state="expected")), NOW).repository.health
     assert (health.failures, health.load.detail) == (0, "the verification did not finish: cancelled")
 
 
@@ -380,5 +380,7 @@ def test_label_dismisses_a_failed_load(load, failed):
 @pytest.mark.parametrize(("step", "continues"), [("check", True), ("repair", False), ("stop", True)])
 def test_only_a_repair_ends_a_running_verification(world, step, continues):
     world.record("a", "n1", repository=repository(damage="pack"))
-    volume = operations.begin(verify(world), *operate("backup", "n1", step, "backup", backup=POLICY), NOW)
+    volume = operations.begin(
+        begin_verification(world), *operate("backup", "n1", step, "backup", backup=POLICY), NOW
+    )
     assert bool(volume.verification) == continues

@@ -33,6 +33,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
@@ -134,7 +135,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
         case "failover":
             return plan_failover(planner, load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":
-            return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
+            return plan_backup(planner, planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":
             return plan_verification(planner, planner.load(name), command.backup_id, loads=command.load)
         case "rekey":

@@ -44,6 +44,7 @@ from swarm_agent.data.departures.model import (
     LeavingPlan,
 )
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
+from swarm_agent.data.kinds.backup import list_backed_up
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.map import claims, data_map, managed, other_copies, task_data
@@ -208,7 +209,7 @@ class _LostNode(LeavingDraft):
         volume = self._view.volumes.get(name)
         if volume is None or volume.last_backup is None:
             return []
-        group = self._scope.planner().list_backed_up(name)
+        group = list_backed_up(self._view, name)
         return [one for one in group if one.owner == volume.owner and one.id not in self._planned]
 
     def _add_snapshot(self, name: str) -> None:

@@ -6,6 +6,7 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume, Volume
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.adopt import ADOPT
+from swarm_agent.data.kinds.backup import BACKUP
 from swarm_agent.data.kinds.failover import FAILOVER
 from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.kinds.move import MOVE
@@ -18,6 +19,7 @@ from swarm_agent.data.kinds.undo import UNDO
 
 _KINDS: dict[str, OperationKind] = {
     ADOPT.name: ADOPT,
+    BACKUP.name: BACKUP,
     FAILOVER.name: FAILOVER,
     LOOKUP.name: LOOKUP,
     MOVE.name: MOVE,

@@ -252,7 +252,7 @@ def _build_former_step(
     if name == "lookup":
         step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(volume))
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
-        step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
+        step = backups.complete_step(volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)
         step = verification.complete_step(volume, step) if operation.kind == "backup" else step
         return replace(step, container=managed.find_container(store, volume))

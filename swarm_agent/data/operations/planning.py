@@ -12,14 +12,10 @@ from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition
-from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.data.backups.control import backups, verification
-from swarm_agent.data.backups.control.credentials import check_secrets
-from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.planning import FAILURE_MEMORY, OperationPlanner, check_tool
 from swarm_agent.data.kinds import verify
 from swarm_agent.data.map import data_map, managed, other_copies
@@ -43,49 +39,6 @@ class VolumePlanner(OperationPlanner):
         self._usage = usage
         self._now = now
         self._blank = VolumeOperation(id=id_, kind="", target="", automatic=automatic)
-
-    def list_backed_up(self, name: str) -> list[ManagedVolume]:
-        """The volumes that are backed up together with this one."""
-        return list(filter(None, map(self._view.volumes.get, managed.list_backup_group(self._view, name))))
-
-    def _require_backup(self, volume: ManagedVolume) -> BackupPolicy:
-        rehearsal.refuse(self._view, "make, verify or change backups")
-        backup = managed.find_backup(self._view, volume.id)
-        if backup is None:
-            raise FailedPrecondition(
-                f"no service configures backups of volume {volume.id}: set the labels {PREFIX}backup.*"
-            )
-        check_secrets(self._view, backup)
-        return backup
-
-    def plan_backup(
-        self, volume: ManagedVolume, *, force: bool = False, accept_size: bool = False
-    ) -> list[ManagedVolume]:
-        backup = self._require_backup(volume)
-        members = [volume, *(v for v in self.list_backed_up(volume.id) if v.id != volume.id)]
-        for member in members:
-            if backup.consistency == "snapshot" and not member.replicated:
-                raise FailedPrecondition(
-                    f"volume {member.id} is not in a btrfs pool yet: see swarmctl doctor"
-                )
-        if backup.consistency == "dump" and not any(t.ready for t in managed.list_tasks(self._view, volume)):
-            raise FailedPrecondition(f"no task is running with volume {volume.id} to run the dump command")
-        steps = operations.STEPS["backup"] if backup.consistency == "stop" else ("check", "backup", "forget")
-        fields: dict[str, object] = {"kind": "backup", "forced": force}
-        if backup.consistency == "snapshot" and members[1:]:
-            steps = ("check", "snapshot", *steps[1:])
-            fields |= operations.plan_set(members, self._now)
-        fields["steps"] = (*lookups.list_first_steps(members), *steps)
-        if any(verification.needs_repair(member, backup) for member in members):
-            fields["steps"] = ("check", "repair", *steps[1:-1], "verify", "forget")
-        changed = []
-        for member in members:
-            self._check_source(member, "restic")
-            own = self._require_backup(member)
-            accepts = accept_size and member is volume  # not for the others of its group
-            begun = self._begin(member, target=member.owner, backup=own, accepts_size=accepts, **fields)
-            changed.append(backups.assign_history(begun, self._blank.id))
-        return changed
 
     def plan_cancellation(self, name: str, *, force: bool) -> list[ManagedVolume]:
         volume = self._view.volumes.get(name) or self.load(name)

@@ -24,6 +24,7 @@ from swarm_agent.data.failover import rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.kinds import undo, verify
 from swarm_agent.data.kinds.adopt import plan_adoption, plan_reattachment
+from swarm_agent.data.kinds.backup import list_backed_up, plan_backup
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation
 from swarm_agent.data.kinds.rekey import plan_rekey
@@ -199,10 +200,10 @@ class VolumePolicyPass:
         """The backup counts as requested, so that repeated migrations displace no earlier backup."""
         tx = self._tx
         if backup_first.is_due(tx.view, self._name, tx.now) and not any(
-            map(data_map.is_busy, self._planner.list_backed_up(self._name))
+            map(data_map.is_busy, list_backed_up(tx.view, self._name))
         ):
             planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id)
-            self._start("backup", planner.plan_backup, automatic=False)
+            self._start("backup", partial(plan_backup, planner), automatic=False)
 
     def _back_up(self) -> None:
         tx, volume = self._tx, self._volume
@@ -217,16 +218,16 @@ class VolumePolicyPass:
             backup_schedule.find_scheduled_time(backup, volume.backup_due)
         ):
             if self._can_back_up(backup):
-                for member in self._planner.list_backed_up(self._name):
+                for member in list_backed_up(tx.view, self._name):
                     awaits = member.awaits_first_backup and not is_first
                     tx.put(replace(member, backup_due=tx.now, awaits_first_backup=awaits))
-                self._start("backup", self._planner.plan_backup)
+                self._start("backup", partial(plan_backup, self._planner))
         elif (
             (at := backup_schedule.find_retry_time(volume, backup, tx.now))
             and self._is_due(at)
             and self._can_back_up(backup)
         ):
-            self._start("backup", self._planner.plan_backup)
+            self._start("backup", partial(plan_backup, self._planner))
 
     def _is_first_backup_due(self, backup: BackupPolicy) -> bool:
         tx, volume = self._tx, self._volume
@@ -245,7 +246,7 @@ class VolumePolicyPass:
             starting = not managed.find_container(tx.view, volume)  # one failing writer must not block it
         siblings = filter(None, map(tx.view.volumes.get, data_map.list_siblings(tx.view, self._name)))
         # A stop for one volume would interrupt the dump of another.
-        busy = any(other.operation for other in self._planner.list_backed_up(self._name)) or any(
+        busy = any(other.operation for other in list_backed_up(tx.view, self._name)) or any(
             other.operation
             and other.operation.backup
             and {backup.consistency, other.operation.backup.consistency}
@@ -262,7 +263,7 @@ class VolumePolicyPass:
         backup = managed.find_backup(view, self._name)
         at = verification.find_repair_time(volume, backup) if backup else 0
         if backup and at and self._is_due(at) and self._can_back_up(backup):
-            self._start("backup", self._planner.plan_backup)
+            self._start("backup", partial(plan_backup, self._planner))
 
     def _verify(self) -> None:
         verify.start_if_due(self._tx, self._volume, self._id, self._is_due)

@@ -9,11 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.spec.specs import RecoverOptions
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups, restores
 from swarm_agent.data.engine.steps import RULES
 from swarm_agent.data.kinds.adopt import ADOPT
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import operations, ownership, planning
+from swarm_agent.data.operations import operations, ownership
 from tests.lib.fake_engine import _message
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_host import ApiError
@@ -373,7 +374,7 @@ def forget_backed_up_volumes(patch):
 
 
 def share_one_history(patch):
-    patch.setattr(planning.backups, "assign_history", lambda volume, _: replace(volume, history="one"))
+    patch.setattr(backups, "assign_history", lambda volume, _: replace(volume, history="one"))
 
 
 def restore_alone(patch):

@@ -11,6 +11,7 @@ from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.backups.restore import kept_copies, restores
 from swarm_agent.data.kinds.adopt import plan_adoption
+from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
@@ -67,7 +68,7 @@ def restore(world, target="", name="a", **more):
 def test_backup_has_the_steps_of_its_consistency(world, labels, health, names, steps):
     world.place("db", "a b", "n1", labels)
     world.record("b", "n1", {}, repository=repository(**health))
-    planned = world.planner.plan_backup(world.record("a", "n1", {}), accept_size=True)
+    planned = plan_backup(world.planner, world.record("a", "n1", {}), accept_size=True)
     assert list_steps(planned) == dict.fromkeys(names, steps)
     assert [one.id for one in planned if one.operation.accepts_size] == ["a"]
     assert (planned[0].history, planned[0].operation.forced, planned[0].operation.automatic) == (
@@ -89,7 +90,7 @@ def test_backup_has_the_steps_of_its_consistency(world, labels, health, names, s
 def test_impossible_backup_is_refused(world, labels, error):
     world.declare("db", "a", labels)
     with refused(error):
-        world.planner.plan_backup(world.record("a", "n1"))
+        plan_backup(world.planner, world.record("a", "n1"))
 
 
 def test_rekey_and_verification_do_only_what_is_asked(world):

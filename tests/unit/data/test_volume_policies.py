@@ -11,6 +11,7 @@ from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeB
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import first_backups
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.map import data_map
 from swarm_agent.data.operations import policies, selection
@@ -310,7 +311,7 @@ def test_backups_that_are_found_late_fail_the_backup_until_the_user_accepts(worl
     world.place("db", "a", "n1", BACKUP)
     volume = lookups.set_state(look_up(world, "due", epoch=1), "failed", "timeout")
     assert "could not be checked for earlier backups (timeout)" in lookups.describe(volume)
-    (volume,) = world.planner.plan_backup(volume)
+    (volume,) = plan_backup(world.planner, volume)
     volume, error = lookups.apply_report(volume, volume.operation, VolumeReport(id="", backups=(LAST,)))
     assert error.endswith("swarmctl volume accept a")
     world.write(replace(volume, results=result("backup", error) | result("move")))

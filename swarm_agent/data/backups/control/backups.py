@@ -378,13 +378,10 @@ def summarize(backup: VolumeBackup) -> VolumeBackup:
     )
 
 
-def complete_step(
-    view: View, volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep
-) -> VolumeStep:
-    """Add what protects the repository's earlier backups."""
+def complete_step(volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep) -> VolumeStep:
+    """Add what protects the repository's earlier backups to a step of a backup."""
     backup = step.backup
-    step = add_renamed_secret(view, volume, step)
-    if operation.kind != "backup" or backup is None:
+    if backup is None:
         return step
     if not volume.history:
         step = replace(step, backup=replace(backup, keep=()))  # retention would apply to all histories

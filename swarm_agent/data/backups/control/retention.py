@@ -39,8 +39,6 @@ def _is_suspended(member: ManagedVolume) -> bool:
 
 def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> VolumeStep:
     """Add what retention depends on to a step of a backup."""
-    if operation.kind != "backup":
-        return step
     step = replace(step, unscheduled=not operation.automatic, accepts_size=operation.accepts_size)
     if step.action == "backup" and (volume := view.volumes.get(step.volume)):
         return replace(step, is_replacement=volume.has_only_former_backups)

@@ -94,7 +94,7 @@ def apply_backup_report(
 ) -> tuple[ManagedVolume, VolumeOperation]:
     """Record the result of a backup's step. After damage, the backup counts only once it is verified."""
     policy, step = operation.backup, operation.steps[0]
-    if policy is None or operation.kind != "backup":
+    if policy is None:
         return volume, operation
     if report.backups and step == "backup":  # a wrong clock may have dated the data after its backup
         volume = replace(volume, replaced_at=min(volume.replaced_at, operation.started_at))

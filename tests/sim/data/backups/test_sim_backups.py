@@ -54,10 +54,10 @@ async def keep_histories_apart(world):
     assert restored["forget"].history not in ("", first["forget"].history)
     assert restored["check"].repository_exists
 
-    step, store = restored["forget"], world.cluster.store
+    step = restored["forget"]
     operation = VolumeOperation(id="1", kind="backup", target="")
-    assert backups.complete_step(store, world.record, operation, step).backup.keep
-    assert not backups.complete_step(store, replace(world.record, history=""), operation, step).backup.keep
+    assert backups.complete_step(world.record, operation, step).backup.keep
+    assert not backups.complete_step(replace(world.record, history=""), operation, step).backup.keep
 
 
 async def back_up_an_empty_volume(world):

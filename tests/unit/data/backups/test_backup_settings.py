@@ -23,9 +23,7 @@ from swarm_agent.data.backups.control import backup_results, backups, coverage, 
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import restores
 from swarm_agent.data.failover import stack_standbys
-from swarm_agent.data.kinds.lookup import LOOKUP
-from swarm_agent.data.kinds.rekey import REKEY
-from swarm_agent.data.kinds.restore import RESTORE
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import admission
 from tests.lib.data_world import (
@@ -295,7 +293,7 @@ def test_former_secret_opens_the_repository_unless_it_protects_the_state(world, 
     volume = world.record("a", "n1", repository=repository(), backup_secret=secret)
     step = VolumeStep(id="", action=kind, backup=POLICY, password=b"key")
     running = operate(kind, "n1", forced=True)
-    step = (RESTORE if kind == "restore" else LOOKUP).build_step(world.store, volume, *running, step)
+    step = get_kind(volume, *running).build_step(world.store, volume, *running, step)
     assert (step.former_passwords, step.remove_keys) == (former, False)
 
 
@@ -317,10 +315,7 @@ def test_backup_records_its_repository_and_the_secret_that_opens_it(
     )
     running = operate(kind, "n1", kind, "end", backup=POLICY, forced=forced, started_at=LAST.at)
     sent = VolumeReport(id="", backups=(LAST,), other_writer=LAST)
-    if kind == "rekey":
-        volume, _ = REKEY.record_report(world.store, volume, *running, sent, 0)
-    else:
-        volume = backups.apply_report(volume, *running, sent)
+    volume, _ = get_kind(volume, *running).record_report(world.store, volume, *running, sent, 0)
     assert (volume.backup_secret, volume.repository.health, volume.awaits_first_backup) == (
         secret,
         BackupHealth(**health),

@@ -12,7 +12,6 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeOperation,
 )
 from swarm_agent.core.objects.volume_steps import VolumeStep
-from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.control import schedule as backup_schedule
 
@@ -54,7 +53,7 @@ def test_failed_retention_does_not_repeat_the_backup():
 
 def build_step(volume):
     step = VolumeStep(id="1", action="forget", backup=POLICY)
-    return backups.complete_step(Store(), volume, OPERATION, step)
+    return backups.complete_step(volume, OPERATION, step)
 
 
 def test_only_an_unused_location_may_be_created():

@@ -311,7 +311,6 @@ def test_retention_keeps_the_verified_backups_of_the_whole_group():
         ["last", "older"],
         True,
     )
-    assert backup_retention.complete_step(world.store, *operate("restore", "n1"), STEP) == STEP
     assert not backup_retention.complete_step(
         world.store, *running, replace(STEP, action="backup")
     ).companions

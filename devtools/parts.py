@@ -70,7 +70,7 @@ def _collection(paths: str) -> str:
 _RAFT = _core("raft/ store/")
 _DATA_DECISIONS = _daemon(
     "data/departures/ data/failover/ data/host_names/ data/map/ data/operations/ data/placement/ "
-    "data/backups/control/ data/backups/restore/ data/engine/ data/kinds/"
+    "data/backups/control/ data/backups/restore/ data/engine/ data/kinds/ data/policy/"
 )
 _DEPLOYMENTS = _daemon("stacks/deployments/ stacks/leader/ stacks/planning/")
 _DEPLOYMENTS += _core("control/private_ports.py control/start_checks.py")

@@ -8,9 +8,10 @@ from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.stored.volume_records import BackupRepository, ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
-from swarm_agent.data.engine.steps import compute_deadline
+from swarm_agent.data.engine import operations
+from swarm_agent.data.engine.handover import switch_copy
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, managed
-from swarm_agent.data.operations import operations
 from swarm_agent.data.placement.update_volumes import lacks_volume
 
 _SUPERSEDED = "an operator has chosen another copy"
@@ -35,7 +36,10 @@ def convert_paused_update(view: View, service: Service, _now: int) -> Service:
 
 def convert_deadlines(_view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
     """Give each step without a deadline the whole time that it would get if it began now."""
-    timed = (replace(one, deadline=one.deadline or compute_deadline(one, now)) for one in volume.operations)
+    timed = (
+        replace(one, deadline=one.deadline or get_kind(volume, one).compute_deadline(one, now))
+        for one in volume.operations
+    )
     return replace(volume, operations=tuple(timed))
 
 
@@ -69,5 +73,5 @@ def convert_choice(view: View, volume: ManagedVolume, now: int) -> ManagedVolume
     if (running := volume.operation) is not None:
         if operations.is_irrevocable(volume, running):
             return volume
-        volume = operations.abort(view, volume, running, _SUPERSEDED, now)
-    return operations.switch_copy(view, volume, node_id, now)
+        volume = get_kind(volume, running).abort(view, volume, running, _SUPERSEDED, now)
+    return switch_copy(view, volume, node_id, now)

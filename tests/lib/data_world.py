@@ -27,8 +27,8 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.data.departures.plan import plan_departures
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.map import claims
-from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.model_cluster import GiB, ModelCluster
 
@@ -94,7 +94,7 @@ class DataWorld(ModelCluster):
 
     @property
     def planner(self):
-        return VolumePlanner(self.store, self.usage, self.now, "op")
+        return OperationPlanner(self.store, self.usage, self.now, "op")
 
     def transact(self, function):
         """Commit what a function writes in a transaction. Return the delay of its first timer, or None."""

@@ -45,4 +45,4 @@ def test_new_advice_that_can_lose_data_is_reviewed():
     found = count_advice()
     new = {name: dict(counts) for name, counts in found.items() if counts - Counter(reviewed.get(name, {}))}
     assert not new, "follow this advice where it is printed, and then record it in reviewed_advice.toml"
-    assert "--force" in found["swarm_agent/data/operations/planning.py"]
+    assert "--force" in found["swarm_agent/data/engine/planning.py"]

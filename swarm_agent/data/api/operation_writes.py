@@ -32,7 +32,7 @@ from swarm_agent.data.backups.control import backups, state_backups, verificatio
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.engine.planning import ENABLE, OperationPlanner
 from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
@@ -42,7 +42,8 @@ from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.kinds.verify import plan_verification
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import planning, selection, stack_data
+from swarm_agent.data.operations import selection, stack_data
+from swarm_agent.data.operations.cancellation import plan_cancellation
 
 MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
@@ -82,7 +83,7 @@ async def _move_stack(backend: Leader, command: StartVolumeOperation, id_: str) 
     while target is not None:
         store, usage = backend.store, backend.controllers.usage
         data, target = _survey_stack(store, command.stack), resolve(store, Node, target.id)
-        planner = planning.VolumePlanner(store, usage, backend.manager.replica.now(), id_)
+        planner = OperationPlanner(store, usage, backend.manager.replica.now(), id_)
         changed = stack_data.plan_move(store, usage, planner, data.common, target)
         writes = tuple(Put(volume, volume.version) for volume in changed)
         group = Group(f"volumes/{command.stack}", writes)
@@ -121,7 +122,7 @@ async def _choose_stack_node(backend: Leader, command: StartVolumeOperation) -> 
 
 def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[ManagedVolume]:
     store, name, force = backend.store, command.volume, command.force
-    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.manager.replica.now(), id_)
+    planner = OperationPlanner(store, backend.controllers.usage, backend.manager.replica.now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
     node_id = node.id if node else ""
     match command.operation:
@@ -152,11 +153,11 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             source = resolve(store, Node, command.source).id if command.source else ""
             return plan_removal(planner, load_exactly(planner, name, source), force=force)
         case "cancel":
-            return planner.plan_cancellation(name, force=force)
+            return plan_cancellation(planner, name, force=force)
     raise InvalidSpec(f"unknown operation on a volume: {command.operation}")
 
 
-def load_exactly(planner: planning.VolumePlanner, name: str, source: str = "") -> ManagedVolume:
+def load_exactly(planner: OperationPlanner, name: str, source: str = "") -> ManagedVolume:
     """Suggest no similar name, because the operation would replace or delete that volume's data."""
     try:
         return planner.load(name, source)

@@ -31,11 +31,11 @@ from swarm_agent.data.departures.model import (
     LeavingDraft,
     LeavingPlan,
 )
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.kinds import arrival
-from swarm_agent.data.kinds.move import plan_move
+from swarm_agent.data.kinds.move import has_moved, plan_move
 from swarm_agent.data.map import data_map, managed, other_copies
-from swarm_agent.data.operations import operations
 
 MAX_REASONS = 3  # in an obstacle
 RETRY_AFTER_STOP = MINUTE
@@ -75,7 +75,7 @@ class _AbsentNode(LeavingDraft):
             operation = members[0].operation
             assert operation is not None
             target = self._view.nodes.get(operation.target)
-            if target is not None and not operations.has_moved(operation):
+            if target is not None and not has_moved(operation):
                 self._scope.bookings.place(data.list_slots(self._view, members), target)
             transfer = self._describe(members, operation.target)
             self._transfers.append(transfer._replace(state="running"))
@@ -290,6 +290,6 @@ class _AbsentNode(LeavingDraft):
 
 def _compute_delay(failure: VolumeOperation) -> int:
     first = RETRY_AFTER_STOP if failure.holds else RETRY
-    if operations.has_moved(failure) or failure.error == operations.CANCELLED:
+    if has_moved(failure) or failure.error == operations.CANCELLED:
         first = RETRY_AFTER_START
     return compute_retry_delay(failure.failures, first)

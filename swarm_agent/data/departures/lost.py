@@ -43,16 +43,16 @@ from swarm_agent.data.departures.model import (
     LeavingDraft,
     LeavingPlan,
 )
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.kinds.backup import list_backed_up
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
-from swarm_agent.data.map import claims, data_map, managed, other_copies, task_data
-from swarm_agent.data.operations import advice, operations
+from swarm_agent.data.map import claims, data_map, managed, operation_traits, other_copies, task_data
+from swarm_agent.data.operations import advice
 
 ANY_LOSS = 1 << 62
 RETRY_AFTER_CANCEL = 10 * MINUTE
-_RECOVERIES = ("failover", "restore")
 
 
 class _Refusal(Exception):
@@ -132,7 +132,7 @@ class _LostNode(LeavingDraft):
         running: dict[str, list[ManagedVolume]] = {}
         for volume in sorted((v for v in self._view.volumes.all() if v.owner == self._node.id), key=_get_id):
             operation = volume.operation
-            if operation and operation.kind in _RECOVERIES and operation.target != volume.owner:
+            if operation and operation_traits.recovers(operation) and operation.target != volume.owner:
                 running.setdefault(f"{operation.id}/{operation.target}", []).append(volume)
                 continue
             if operation and data_map.is_busy(volume):

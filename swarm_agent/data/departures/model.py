@@ -15,8 +15,8 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.store import PendingView
 from swarm_agent.data.departures.bookings import PlannedUsage
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.map import data_map
-from swarm_agent.data.operations.planning import VolumePlanner
 
 
 class DepartureScope(NamedTuple):
@@ -30,9 +30,9 @@ class DepartureScope(NamedTuple):
     bookings: PlannedUsage
     images: Mapping[str, ImageFacts] | None = None  # only a request reads them
 
-    def planner(self) -> VolumePlanner:
+    def planner(self) -> OperationPlanner:
         """Return a planner for one new operation."""
-        return VolumePlanner(self.view, self.usage, self.now, self.new_id())
+        return OperationPlanner(self.view, self.usage, self.now, self.new_id())
 
     def list_staying(self) -> list[Node]:
         staying = (node for node in self.view.nodes.all() if node.id not in self.leaving)

@@ -63,8 +63,6 @@ def compute_deadline(operation: VolumeOperation, now: int) -> int:
         timeout += 3 * (now - operation.started_at) + operation.size * SECOND // SLOWEST_RATE
     elif step in ("check", "backup", "forget", "rekey") and operation.backup is not None:
         timeout += operation.backup.timeout
-    elif step == "lookup" and operation.kind == "backup":  # no task waits for it
-        timeout += 3 * MINUTE
     return min(now + timeout, (1 << 63) - 1)
 
 

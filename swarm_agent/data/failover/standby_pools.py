@@ -17,6 +17,7 @@ from swarm_agent.core.objects.stored.pool_records import ExpectedSnapshots
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume
 from swarm_agent.core.store import View
 from swarm_agent.data.failover import owners
+from swarm_agent.data.map import operation_traits
 
 MAX_OFFERS = 32  # unconfirmed ones for each node; the snapshot of an earlier one is kept needlessly
 
@@ -37,7 +38,7 @@ def record_offer(volume: ManagedVolume, node_id: str, number: int) -> ManagedVol
 def find_expected(volume: ManagedVolume, node_id: str) -> ExpectedSnapshots | None:
     """Return the record's account of a node's snapshots, or None if the node is not to compare them."""
     offered, operation = volume.offered.get(node_id), volume.operation
-    if not offered or node_id == volume.owner or (operation and operation.kind == "remove"):
+    if not offered or node_id == volume.owner or (operation and operation_traits.deletes_volume(operation)):
         return None
     kept = (copy.snapshot for copy in volume.copies if copy.node_id == node_id and copy.snapshot)
     return ExpectedSnapshots(
@@ -90,6 +91,6 @@ def _end_deletions(volume: ManagedVolume, node_id: str, host: str) -> ManagedVol
         if one.target == node_id and one.steps[0] in ("copy", "sync", "prune")
         else one
         for one in volume.operations
-        if (one.kind, one.target) != ("replicate", node_id)
+        if one.target != node_id or one not in volume.replications
     )
     return replace(volume, operations=tuple(operations))

@@ -26,10 +26,11 @@ from swarm_agent.data.backups.control import health as backup_health
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.methods.instant_limits import describe_approach
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine import operations
 from swarm_agent.data.failover import leasing, owners, standby_needs
 from swarm_agent.data.findings import failovers
 from swarm_agent.data.map import data_map, managed, other_copies
-from swarm_agent.data.operations import advice, operations
+from swarm_agent.data.operations import advice
 from swarm_agent.status.findings import CODES, Finding, finding
 
 

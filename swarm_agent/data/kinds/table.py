@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.core.store import View
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.adopt import ADOPT
@@ -17,25 +20,30 @@ from swarm_agent.data.kinds.replicate import REPLICATE
 from swarm_agent.data.kinds.restore import RESTORE
 from swarm_agent.data.kinds.undo import UNDO
 
-_KINDS: dict[str, OperationKind] = {
-    ADOPT.name: ADOPT,
-    BACKUP.name: BACKUP,
-    FAILOVER.name: FAILOVER,
-    LOOKUP.name: LOOKUP,
-    MOVE.name: MOVE,
-    PRUNE.name: PRUNE,
-    REKEY.name: REKEY,
-    REMOVE.name: REMOVE,
-    REPLICATE.name: REPLICATE,
-    RESTORE.name: RESTORE,
+KINDS = {
+    kind.name: kind
+    for kind in (ADOPT, BACKUP, FAILOVER, LOOKUP, MOVE, PRUNE, REKEY, REMOVE, REPLICATE, RESTORE)
 }
 
 
 def get_kind(volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:
     """Return the kind of one of ``volume.operations``, or of its result."""
-    return UNDO if undo.is_return(volume, operation) else _KINDS[operation.kind]
+    return UNDO if undo.is_return(volume, operation) else KINDS[operation.kind]
 
 
-def has_module(operation: VolumeOperation) -> bool:
-    """Return whether the engine runs this kind yet."""
-    return operation.kind in _KINDS
+def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
+    """Return whether the volume's operation, if it has one, permits a replication to a node."""
+    operation = volume.operation
+    return operation is None or get_kind(volume, operation).allows_replication(volume, operation, node_id)
+
+
+def apply_report(
+    view: View, volume: ManagedVolume, node_id: str, report: VolumeReport, *, now: int = 0
+) -> ManagedVolume:
+    """Record a step's result. One for another step, operation or epoch, or from another node, is ignored."""
+    for operation in volume.operations:
+        if report.id == operations.make_step_id(volume, operation) and not (
+            operation.done or operation.error
+        ):
+            return get_kind(volume, operation).apply_report(view, volume, operation, node_id, report, now)
+    return volume

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import islice
 
+from msgspec.structs import replace
+
 from swarm_agent.core.control.loop import Propose
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import Group, Put, Store
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures.requests import cancel as cancel_departure
+from swarm_agent.data.engine.copies import mark_diverged
 from swarm_agent.data.failover import writes
 from swarm_agent.data.map.claims import mark_restored
-from swarm_agent.data.operations.operations import reset_restored
 
 BATCH_SIZE = 256
 
@@ -24,6 +27,13 @@ async def mark_restored_claims(store: Store, propose: Propose) -> None:
     # Their hosts may never return, and the restore decides where their data goes.
     while leaving := [cancel_departure(node) for node in store.nodes.all() if node.departure]:
         await propose(tuple(Group(f"node/{n.id}", (Put(n, n.version),)) for n in leaving[:BATCH_SIZE]))
+
+
+def reset_restored(volume: ManagedVolume) -> ManagedVolume:
+    """A backup of the swarm lacks later moves and snapshots, so any other copy may be the newer one."""
+    volume = volume if volume.epoch else lookups.set_state(volume, "due")
+    volume = replace(volume, repository=volume.repository and replace(volume.repository, other_writer=None))
+    return replace(mark_diverged(volume), operations=(), surveyed=(), verification=None)
 
 
 async def forget_write_times(store: Store, propose: Propose) -> None:

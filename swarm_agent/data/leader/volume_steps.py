@@ -36,14 +36,15 @@ from swarm_agent.data.backups.control import backups, dump_loads, outside_data, 
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import read_secret
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import TRANSFERS, get_rule
 from swarm_agent.data.failover import owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
 from swarm_agent.data.kinds import table, undo, verify
 from swarm_agent.data.kinds.table import get_kind
-from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.map import data_map, managed, operation_traits
 from swarm_agent.data.map.groups import VolumeUser
-from swarm_agent.data.operations import operations, surveys
+from swarm_agent.data.operations import surveys
 from swarm_agent.data.placement import fit
 
 log = logging.getLogger(__name__)
@@ -86,7 +87,7 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
                 continue
             if backup_retention.is_waiting(store, operation):
                 continue
-            serves = name in operations.TRANSFERS and node_id == volume.owner != operation.target
+            serves = name in TRANSFERS and node_id == volume.owner != operation.target
             executes = serves or node_id == operations.get_executor(volume, operation)
             if executes and not surveys.list_awaited(store, volume, operation):
                 yield _build_step(store, volume, operation, serves=serves)
@@ -117,8 +118,6 @@ def _build_step(
     store: Store, volume: ManagedVolume, operation: VolumeOperation, *, serves: bool
 ) -> VolumeStep:
     """Return the current step for its executor or, if it ``serves``, for the owner as a transfer's source."""
-    if not table.has_module(operation):
-        return _build_former_step(store, volume, operation, serves=serves)
     name = operation.steps[0]
     node_id = volume.owner if serves else operations.get_executor(volume, operation)
     retain, protected = _list_needed_snapshots(store, volume, operation, node_id)
@@ -184,85 +183,6 @@ def _add_peer(
     return replace(
         step, action="serve" if serves else "pull", peer=peer_id, peer_addr=address, final=is_final
     )
-
-
-def _build_former_step(
-    store: Store, volume: ManagedVolume, operation: VolumeOperation, *, serves: bool
-) -> VolumeStep:
-    name = operation.steps[0]
-    covered = list(filter(None, map(store.volumes.get, operation.group))) if name == "snapshot" else [volume]
-    running = {n for v in covered for o in v.operations for n in (o.snapshot, o.parent)}
-    retain = running | {s.snapshot for v in covered for s in v.standbys}
-    node_id = volume.owner if serves else operations.get_executor(volume, operation)
-    retain |= {failover.snapshot for failover in map(undo.get_undoable, covered) if failover}
-    kept = {copy.snapshot for v in covered for copy in v.copies if copy.node_id == node_id}
-    if name == "snapshot":  # a snapshot that the target has kept may be the only common parent
-        retain |= {copy.snapshot for v in covered for copy in v.copies if copy.node_id == operation.target}
-    step = VolumeStep(
-        id=operations.make_step_id(volume, operation),
-        action="compare" if name == "compare-source" else name,
-        volume=volume.id,
-        host_path=managed.find_host_path(store, volume.id),
-        epoch=volume.epoch,
-        operation=operation.kind,
-        operation_id=operation.id,
-        replicated=volume.replicated,
-        snapshot=operation.snapshot,
-        retain=tuple(sorted((retain | kept) - {0})),
-        protected=tuple(sorted((running | kept) - {0})) if serves else (),
-        names=operation.group,
-        existing="keep" if operation.kind == "replicate" else operation.existing,
-        is_new_node=_is_new_node(volume, operation, node_id),
-        keep_as=operations.make_kept_name(volume, operation),
-        backup_id=operation.backup_id,
-        backup_of=operation.backup_of,
-        host_names=list_for_backup(store, volume) if name == "backup" else {},
-    )
-    if name in operations.TRANSFERS and operation.kind == "adopt":
-        return replace(step, action="stage", final=name == "sync")
-    if name in operations.TRANSFERS:
-        peer_id = operation.target if serves else volume.owner
-        peer = store.nodes.get(peer_id)
-        addr = f"{peer.data_addr}:{peer.description.volume_port}" if peer else ""
-        is_final = name == "sync" or (serves and writes.is_final(store, volume, operation.snapshot))
-        return replace(
-            step, action="serve" if serves else "pull", peer=peer_id, peer_addr=addr, final=is_final
-        )
-    if name == "prune":
-        pruned = operations.list_pruned(volume, operation)
-        names = [copy.name for copy in pruned if copy.name]
-        if operation.kind == "remove" and operation.target == volume.owner:
-            names.append(volume.id)
-        replicates = operation.target in (volume.owner, *(standby.node_id for standby in volume.standbys))
-        if replicates and operation.kind == "prune":
-            kept |= retain
-        kept -= {0, *(copy.snapshot for copy in pruned)}
-        return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
-    if name in ("image", "fetch", "clone"):
-        step = _add_writer(store, step, node_id)
-    if name == "image":
-        step = replace(step, other_images=_list_images(store, [volume.id]))
-    if name == "clone" and operation.copy is not None:
-        copy = operation.copy
-        return replace(
-            step, snapshot=copy.snapshot, names=(copy.name,), needs_data=not (copy.snapshot or copy.at)
-        )
-    if name == "check" and outside_data.is_supported(store, volume):
-        step = replace(step, inspects=True, container=managed.find_container(store, volume))
-    if name == "lookup":
-        step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(volume))
-    if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
-        step = backups.complete_step(volume, operation, add_credentials(store, step, operation.backup))
-        step = backup_retention.complete_step(store, operation, step)
-        step = verification.complete_step(volume, step) if operation.kind == "backup" else step
-        return replace(step, container=managed.find_container(store, volume))
-    return step
-
-
-def _is_new_node(volume: ManagedVolume, operation: VolumeOperation, node_id: str) -> bool:
-    if operation.kind != "restore":
-        return False
-    return node_id not in (volume.owner, *(copy.node_id for copy in volume.copies if copy.name == volume.id))
 
 
 def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
@@ -497,8 +417,8 @@ class VolumeDispatcher(SessionPart):
             if raw.outside:
                 report = replace(report, outside=tuple(map(_bound, raw.outside[: outside_data.MAX_PLACES])))
             if not report.done and not report.error:
-                if step.operation not in ("", "replicate") and step.action != "serve":
-                    self.progress[step.id if step.operation == "verify" else step.volume] = VolumeReport(
+                if key := operation_traits.get_progress_key(step):
+                    self.progress[key] = VolumeReport(
                         id=step.id, transferred=raw.transferred, total=raw.total
                     )
                 await self._renew(step, raw.transferred)
@@ -530,7 +450,7 @@ class VolumeDispatcher(SessionPart):
 
     async def _store_result(self, name: str, node_id: str, report: VolumeReport) -> None:
         def apply(volume: ManagedVolume) -> ManagedVolume:
-            volume = operations.apply_report(self._store, volume, node_id, report, now=self._now())
+            volume = table.apply_report(self._store, volume, node_id, report, now=self._now())
             volume = verify.apply_report(volume, node_id, report, self._now())
             volume = outside_data.apply_inspection(self._store, volume, report)
             return surveys.apply_report(self._store, volume, node_id, report)

@@ -40,10 +40,8 @@ from swarm_agent.core.objects.volumes import classify_mount, has_copy, resolve_m
 from swarm_agent.core.store import View, slot_index_key
 from swarm_agent.core.store.tables import remember
 from swarm_agent.core.store.volume_index import list_lookup_keys, make_group_key
-from swarm_agent.data.map import claims, groups, sharing
+from swarm_agent.data.map import claims, groups, operation_traits, sharing
 from swarm_agent.data.map.groups import VolumeUser
-
-ARRIVING = ("move", "restore", "failover")  # the operations that bring a volume to their target
 
 Tie = Literal["writers", "label", "readers"]
 
@@ -200,7 +198,7 @@ def find_binding(view: View, name: str) -> ManagedVolume | None:
 def locate_arrival(view: View, name: str) -> Mapping[str, str]:
     """Like ``locate``, for the node that is receiving a volume, or was chosen to create it."""
     volume = view.volumes.get(name)
-    if volume and (operation := volume.operation) and operation.kind in ARRIVING:
+    if volume and (operation := volume.operation) and operation_traits.brings_volume(operation):
         return {operation.target: claims.make_copy(view, operation.target).hostname}
     if volume and not volume.epoch and not is_unplaced(view, volume):
         return {volume.owner: volume.hostname}
@@ -222,7 +220,7 @@ def list_settled(view: View, names: Iterable[str]) -> list[str] | None:
     found: list[str] = []
     for name in names:
         volume = view.volumes.get(name)
-        if volume and volume.operation and volume.operation.kind in ("move", "failover"):
+        if volume and volume.operation and operation_traits.changes_node(volume.operation):
             return None
         if volume is None or volume.epoch or is_busy(volume):
             found += locate_arrival(view, name) or locate(view, name)
@@ -364,7 +362,4 @@ def is_unplaced(view: View, volume: ManagedVolume) -> bool:
 
 def is_busy(volume: ManagedVolume) -> bool:
     """Whether a request has to wait. An automatic operation gives way at some steps, and begins again."""
-    operation = volume.operation
-    if operation is None or not operation.automatic:
-        return operation is not None
-    return operation.kind not in ("lookup", "rekey") and operation.steps[0] not in ("repair", "verify")
+    return volume.operation is not None and not operation_traits.gives_way(volume.operation)

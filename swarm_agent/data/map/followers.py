@@ -17,7 +17,7 @@ def list_moving(
 ) -> list[ManagedVolume]:
     """Return the volume's group, and all else on its node that a moving task would otherwise leave behind.
 
-    ``load``: as ``VolumePlanner.load``.
+    ``load``: as ``OperationPlanner.load``.
     """
     source = view.nodes.get(volume.owner)
 

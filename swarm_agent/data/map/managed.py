@@ -25,7 +25,7 @@ from swarm_agent.core.store import View
 from swarm_agent.core.store.tables import remember
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.failover import owners
-from swarm_agent.data.map import claims, data_map, groups, sharing
+from swarm_agent.data.map import claims, data_map, groups, operation_traits, sharing
 from swarm_agent.data.map.groups import VolumeUser
 
 
@@ -102,7 +102,7 @@ def moves_with_data(view: View, task: Task, node: Node | None) -> bool:
 
 def list_leaving(view: View, node_id: str) -> list[str]:
     """The volumes that are moving off a node, or that may yet return there."""
-    moves = ((v, v.operation) for v in view.volumes.all() if v.operation and v.operation.kind == "move")
+    moves = ((v, move) for v in view.volumes.all() if (move := operation_traits.get_move(v)))
     return sorted(v.id for v, move in moves if node_id in (v.owner, move.source) and node_id != move.target)
 
 
@@ -139,8 +139,9 @@ def stops_global_task(view: View, volume: ManagedVolume, task: Task) -> bool:
     """Whether a hold applies to a global service's task. It cannot follow a move, so that leaves it alone."""
     if task.preset != volume.owner:
         return False
-    kind = volume.operation.kind if volume.operation else "backup"
-    return kind == "restore" or (kind == "backup" and not get_mounts(view, task)[volume.id].read_only)
+    return operation_traits.stops_global_task(
+        volume.operation, read_only=bool(get_mounts(view, task)[volume.id].read_only)
+    )
 
 
 def find_container(view: View, volume: ManagedVolume) -> str:

@@ -18,10 +18,11 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.engine.copies import keep_snapshots, mark_diverged
+from swarm_agent.data.engine.handover import switch_copy
 from swarm_agent.data.failover import owners
 from swarm_agent.data.kinds.lookup import dismiss_backups
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
-from swarm_agent.data.operations import operations
 from swarm_agent.data.placement.host_paths import build_filter, replace_filter
 
 
@@ -118,8 +119,8 @@ def _accept_older(store: Store, name: str, node: Node) -> list[ManagedVolume]:
         if owners.find_rewind(store, member) == NO_DATA:
             warning = managed.find_last_standbys(store, member) or "see swarmctl doctor"
             raise FailedPrecondition(f"the pool of {member.hostname} lacks volume {member.id}: {warning}")
-    kept = (operations.keep_snapshots(member, store.now) for member in unit)
-    return [replace(operations.mark_diverged(member), operations=()) for member in kept]
+    kept = (keep_snapshots(member, store.now) for member in unit)
+    return [replace(mark_diverged(member), operations=()) for member in kept]
 
 
 def _find_holder(store: Store, claim: VolumeClaim) -> Node | None:
@@ -199,7 +200,7 @@ def switch_claims(
         if managed.list_promotable(store, volume) and (warning := managed.find_last_standbys(store, volume)):
             raise FailedPrecondition(f"{warning} first")
         volume = dismiss_backups(volume) if lookups.is_waiting(volume) else volume
-        rows.append(operations.switch_copy(store, volume, node.id, store.now))
+        rows.append(switch_copy(store, volume, node.id, store.now))
         chosen += [c for c in others if c.current.node_id == volume.owner and not c.retired]
     for claim in chosen:
         if claim.current == target and not replaced:

@@ -22,10 +22,10 @@ from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
 from swarm_agent.data.departures import project_files
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.kinds import move
-from swarm_agent.data.map import claims, data_map, groups, homes, managed, node_ranking
+from swarm_agent.data.map import claims, data_map, groups, homes, managed, node_ranking, operation_traits
 from swarm_agent.data.map.homes import PlacedData
-from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.data.placement import fit
 
 MAX_SERVICES = 200  # of a stack that is described with each poll of a deployment
@@ -209,11 +209,11 @@ def choose_target(
 def list_arriving(view: View, common: Iterable[PlacedData]) -> list[ManagedVolume]:
     """Return the volumes whose move has begun."""
     volumes = filter(None, map(view.volumes.get, dict.fromkeys(data.name for data in common)))
-    return [one for one in volumes if one.operation is not None and one.operation.kind == "move"]
+    return [one for one in volumes if operation_traits.get_move(one)]
 
 
 def plan_move(
-    view: View, usage: ClusterUsage, planner: VolumePlanner, common: Sequence[PlacedData], target: Node
+    view: View, usage: ClusterUsage, planner: OperationPlanner, common: Sequence[PlacedData], target: Node
 ) -> list[ManagedVolume]:
     """Return the records that begin one operation for all volumes, so that the tasks stop only once."""
     changed: dict[str, ManagedVolume] = {}

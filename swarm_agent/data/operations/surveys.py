@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
+from swarm_agent.data.engine.steps import TRANSFERS
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import operations
 
 MAX_SNAPSHOTS = 64  # per report; a node has two, and those that were kept
 
@@ -40,7 +40,7 @@ def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) 
     step = operation.steps[0]
     if step == "prune":
         node_ids = [operation.target]
-    elif volume.replicated and step in ("snapshot", *operations.TRANSFERS):
+    elif volume.replicated and step in ("snapshot", *TRANSFERS):
         node_ids = [volume.owner, operation.target]
     else:
         return []

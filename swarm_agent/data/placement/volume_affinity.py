@@ -40,7 +40,7 @@ from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, describe_data, i
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
-from swarm_agent.data.map import claims, data_map, groups, managed, task_data
+from swarm_agent.data.map import claims, data_map, groups, managed, operation_traits, task_data
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement import choices, predecessors
 from swarm_agent.data.placement.shared_volumes import awaits_paths, choose_common_node, list_backed_up
@@ -137,7 +137,9 @@ def _choose_owner(
 
 def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> lookups.VolumeObstacle:
     operation = volume.operation
-    if operation is not None and (operation.holds or operation.kind == "remove" or not volume.epoch):
+    if operation is not None and (
+        operation.holds or operation_traits.deletes_volume(operation) or not volume.epoch
+    ):
         return lookups.describe_hold(volume.id, operation.kind)
     return lookups.VolumeObstacle(_describe_unavailable(view, service, task, volume))
 

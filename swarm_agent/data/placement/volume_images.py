@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.store import View
-from swarm_agent.data.map import data_map
+from swarm_agent.data.map import data_map, operation_traits
 from swarm_agent.data.placement import fit
 
 
@@ -15,7 +15,7 @@ def list_volume_images(view: View, node_id: str) -> Iterator[str]:
     for volume in view.volumes.all():
         operation = volume.operation
         may_receive = any(standby.node_id == node_id for standby in volume.standbys)
-        if operation and operation.target == node_id and operation.kind in ("move", "failover", "restore"):
+        if operation and operation.target == node_id and operation_traits.brings_volume(operation):
             writers = data_map.list_writers(view, volume.id) or data_map.list_writers(
                 view, operation.backup_of
             )

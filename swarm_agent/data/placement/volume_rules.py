@@ -15,10 +15,10 @@ from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.core.objects.volumes import list_mounts, uses_volumes
 from swarm_agent.core.store import View
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.failover import leasing
 from swarm_agent.data.host_names.assignment import name_task
 from swarm_agent.data.map import claims, homes, managed, task_data
-from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.data.placement import (
     predecessors,
     reinstatement,
@@ -56,7 +56,7 @@ class VolumeFilter(PlacementFilter):
     def predict_node(self, tx: Transaction, task: Task) -> str:
         """Return the node on which the task's new replicated volume will be created."""
         name = volume_affinity.find_uncreated(tx.view, tx.usage, task)
-        nodes = VolumePlanner(tx.view, tx.usage, tx.now, "").list_candidates(name, "btrfs") if name else []
+        nodes = OperationPlanner(tx.view, tx.usage, tx.now, "").list_candidates(name, "btrfs") if name else []
         return nodes[0].id if nodes else ""
 
 

@@ -34,9 +34,10 @@ from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import verification
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import project_files
+from swarm_agent.data.engine import operations
 from swarm_agent.data.failover import standby_ranking
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import advice, operations
+from swarm_agent.data.operations import advice
 from swarm_agent.data.placement import fit
 
 HORIZON_S: Final = (

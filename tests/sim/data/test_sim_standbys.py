@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from swarm_agent.data.failover import replication
 from swarm_agent.data.map import managed
+from swarm_agent.data.policy import standbys
 from tests.sim.data.test_sim_volumes import AUTOMATIC, PREFIX, REPLICATED, simulate
 
 FULL = "No space left on device"
@@ -32,7 +32,7 @@ async def fill_the_standbys_pool(world, labels, names):
 @pytest.mark.parametrize("names", [("data",), pytest.param(("data", "wal"), marks=pytest.mark.slow)])
 def test_standby_with_a_full_pool_is_replaced(names):
     async def scenario(world):
-        assert await fill_the_standbys_pool(world, REPLICATED, names) == replication.MAX_FAILURES
+        assert await fill_the_standbys_pool(world, REPLICATED, names) == standbys.MAX_FAILURES
 
     simulate(scenario)
 
@@ -41,7 +41,7 @@ def test_standby_with_a_full_pool_is_replaced(names):
 def test_failing_standby_is_replaced_once_max_loss_is_exceeded():
     async def scenario(world):
         labels = AUTOMATIC | {f"{PREFIX}replication-interval": "9s"}
-        assert await fill_the_standbys_pool(world, labels, ("data",)) < replication.MAX_FAILURES
+        assert await fill_the_standbys_pool(world, labels, ("data",)) < standbys.MAX_FAILURES
         world.max_loss_s = 30
         owner, (standby,) = world.owner, list_standbys(world)
         await world.cluster[owner].power_cut()
@@ -57,7 +57,7 @@ def test_failing_owner_does_not_make_every_node_a_standby():
         for storage in world.storages.values():
             storage.errors["pull"] = FULL
         await asyncio.sleep(300)
-        assert len(world.record.standbys) == 1 + replication.MAX_REPLACEMENTS
+        assert len(world.record.standbys) == 1 + standbys.MAX_REPLACEMENTS
         for storage in world.storages.values():
             storage.errors.clear()
         await world.until("one standby", lambda: len(world.record.standbys) == 1)

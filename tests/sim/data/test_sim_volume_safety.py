@@ -11,10 +11,12 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups, restores
+from swarm_agent.data.engine import lockstep
 from swarm_agent.data.engine.steps import RULES
 from swarm_agent.data.kinds.adopt import ADOPT
+from swarm_agent.data.kinds.prune import PRUNE
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import operations, ownership
+from swarm_agent.data.operations import ownership
 from tests.lib.fake_engine import _message
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_host import ApiError
@@ -331,7 +333,14 @@ def test_standby_is_not_promoted_after_a_failed_removal():
 
 
 def discard_snapshots(patch):
-    patch.setattr(operations, "keep_snapshots", lambda _, volume, *__: volume)
+    for module in (
+        "engine.copies",
+        "engine.handover",
+        "kinds.remove",
+        "kinds.restore",
+        "operations.selection",
+    ):
+        patch.setattr(f"swarm_agent.data.{module}.keep_snapshots", lambda volume, *_: volume)
 
 
 def prune_used_copies(patch):
@@ -351,16 +360,15 @@ def retry_the_same_standby(patch):
 
 
 def record_unreported_copies(patch):
-    patch.setattr(operations, "has_copy", lambda *_: True)
+    patch.setattr("swarm_agent.data.engine.copies.has_copy", lambda *_: True)
 
 
 def stop_replication_for_a_prune(patch):
-    patch.setattr(operations, "may_replicate", lambda volume, _: volume.operation is None)
+    patch.setattr(PRUNE, "allows_replication", lambda *_: False)
 
 
 def let_a_prune_outlive_the_owner(patch):
-    find = operations.find_error
-    patch.setattr(operations, "find_error", lambda *a: "" if a[2].kind == "prune" else find(*a))
+    patch.setattr(PRUNE, "find_error", lambda *_: "")
 
 
 def adopt_in_one_step(patch):
@@ -386,7 +394,7 @@ def restore_each_latest(patch):
 
 
 def give_up_a_partial_restore(patch):
-    patch.setattr(ownership, "_must_complete", lambda *_: False)
+    patch.setattr(lockstep, "_must_complete", lambda *_: False)
 
 
 def leave_readers(patch):

@@ -11,10 +11,12 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.data.engine import operations, planning
 from swarm_agent.data.failover import writes
+from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.adopt import STAGED
 from swarm_agent.data.kinds.move import MOVE
 from swarm_agent.data.map import followers, managed
-from swarm_agent.data.operations import operations, planning
 from swarm_agent.data.placement import volume_affinity
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import simulation
@@ -443,7 +445,7 @@ def test_group_move_survives_a_fault_at_each_step(victim, fault, seconds):
 
 @slow
 @pytest.mark.parametrize("victim", ["owner", "leader"])
-@pytest.mark.parametrize("step", operations.STAGED_ADOPTION)
+@pytest.mark.parametrize("step", STAGED)
 def test_group_adoption_survives_a_crash_at_each_step(victim, step):
     async def scenario(world):
         await world.deploy(MOVES, managers=3)
@@ -542,9 +544,9 @@ def reuse_step_ids(patch):
 
 
 def ignore_errors(patch):
-    apply = operations.apply_report
+    apply = table.apply_report
     patch.setattr(
-        operations, "apply_report", lambda *a, **k: apply(*a[:-1], replace(a[-1], error="", done=True), **k)
+        table, "apply_report", lambda *a, **k: apply(*a[:-1], replace(a[-1], error="", done=True), **k)
     )
 
 
@@ -553,7 +555,7 @@ def underestimate_loss(patch):
 
 
 def overwrite_diverged_copy(patch):
-    patch.setattr(planning.VolumePlanner, "_classify_existing", lambda *_: "replace")
+    patch.setattr(planning, "classify_existing", lambda *_: "replace")
 
 
 async def move_three_times(world):

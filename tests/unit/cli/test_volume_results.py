@@ -14,7 +14,8 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeOperation,
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
-from swarm_agent.data.operations import operations
+from swarm_agent.data.engine import operations
+from swarm_agent.data.kinds import table
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
 from tests.unit.data.backups.api.test_state_backup_commands import fail
@@ -39,7 +40,7 @@ async def end_operation(home, change):
         while not (busy := [v for v in home.backend.store.volumes.all() if v.operation]):
             await asyncio.sleep(0.01)
         changed = map(change, busy)
-        home.backend.put(*(operations.finish(v, v.operation, home.backend.now()) for v in changed))
+        home.backend.put(*(operations.store_result(v, v.operation, home.backend.now()) for v in changed))
 
     task = asyncio.create_task(end())
     yield
@@ -58,7 +59,7 @@ def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, count, line):
         def report(volume):
             id_ = operations.make_step_id(volume, volume.operation)
             done = VolumeReport(id=id_, done=True, removed_keys=count)
-            return operations.apply_report(home.backend.store, volume, volume.owner, done)
+            return table.apply_report(home.backend.store, volume, volume.owner, done)
 
         await prepare(home, "data")
         async with end_operation(home, report):
@@ -158,7 +159,7 @@ def test_backup_on_request_follows_an_automatic_backup(tmp_path, capsys, monkeyp
     async def scenario(home):
         def finish():
             volume = store_backup(home.backend.store.volumes.get("shop_data"))
-            home.backend.put(operations.finish(volume, volume.operation, home.backend.now()))
+            home.backend.put(operations.store_result(volume, volume.operation, home.backend.now()))
 
         def finish_and_follow(path, id_):
             followed.append(id_)

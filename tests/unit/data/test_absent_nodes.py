@@ -10,8 +10,8 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, Departure
 from swarm_agent.data.departures import project_files
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY
-from swarm_agent.data.operations import operations
 from tests.lib.data_world import (
     GLOBAL,
     REQUIRE,

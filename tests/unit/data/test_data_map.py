@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.volume_records import BackupLookup
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.map.data_map import PlaceEvidence
-from swarm_agent.data.operations import planning
 from swarm_agent.stacks.planning import standbys
 from tests.lib.data_world import (
     BACKUP,
@@ -240,7 +240,7 @@ def test_move_takes_along_what_its_tasks_would_lack(world):
     world.place("other", "elsewhere", "n3")
     for name, *others in (("everywhere", "n2"), ("here",), ("elsewhere",)):
         world.report(name, "n1", *others)
-    load = planning.VolumePlanner(world.store, world.usage, world.now, "").load
+    load = OperationPlanner(world.store, world.usage, world.now, "").load
     moving = followers.list_moving(world.store, load("a"), world.node("n2"), load)
     assert [volume.id for volume in moving] == ["a", "here", "b"]
 

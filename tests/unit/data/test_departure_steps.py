@@ -13,8 +13,8 @@ from swarm_agent.core.objects.stored.records import NodeStatus
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.departures import controller, finality, losses, requests
 from swarm_agent.data.departures.plan import plan_departures
-from swarm_agent.data.operations import operations
 from swarm_agent.wiring.control import CONTROL
+from tests.lib import by_kind
 from tests.lib.data_world import GLOBAL, GROUP, NOW, STANDBYS, keep, label, operate, repository, result
 
 
@@ -150,7 +150,7 @@ def test_loss_is_forecast_and_stays_listed_after_the_removal(world, advance):
     advance()
     assert world.node("n1").departure.is_final
     while operation := world.volume().operation:
-        world.write(operations.advance(world.store, world.volume(), operation, world.now))
+        world.write(by_kind.advance(world.store, world.volume(), operation, world.now))
     world.claim(*world.store.services.all(), "a", "n2")
     world.edit(*world.store.tasks.all(), desired_state=TaskState.SHUTDOWN)
     assert [(one.done, one.removed_at) for one in show(world).losses] == [(True, None)]

@@ -22,9 +22,10 @@ from swarm_agent.data.failover import owners, rules, writes
 from swarm_agent.data.failover.rules import FailoverVerdict, OutageCause
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import advice, operations, selection
+from swarm_agent.data.operations import advice, selection
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.notifications import events
+from tests.lib import by_kind
 from tests.unit.data.test_managed_volumes import ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
 
@@ -108,7 +109,7 @@ class Group(ManagedSwarm):
     def fail_over(self):
         """Return the record after the last step."""
         begun = plan_failover(self.planner, self.volume, "", 120 * SECOND)[0]
-        return operations.advance(self.store, begun, replace(begun.operation, steps=("activate",)), at(50))
+        return by_kind.advance(self.store, begun, replace(begun.operation, steps=("activate",)), at(50))
 
 
 @pytest.fixture
@@ -257,7 +258,7 @@ def test_loss_of_a_restore_ends_with_the_writers_of_a_broken_owner():
     copy = KeptCopy(node_id="n2", name="", reason="diverged", snapshot=at(0))
     restore = VolumeOperation(id="r", kind="restore", target="n2", steps=("activate",), copy=copy)
     assert losses.estimate(group.store, node, group.volume, restore).until == at(7) + 1
-    after = operations.advance(group.store, group.volume, restore, at(700))
+    after = by_kind.advance(group.store, group.volume, restore, at(700))
     assert losses.estimate(group.store, node, after, after.results["restore"]).until == at(7) + 1
 
 

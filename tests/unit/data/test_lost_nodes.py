@@ -8,8 +8,9 @@ from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup, VolumeOperation
 from swarm_agent.data.departures import losses, project_files
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY
-from swarm_agent.data.operations import advice, operations
+from swarm_agent.data.operations import advice
 from tests.lib.data_world import (
     BACKUP,
     GLOBAL,

@@ -13,11 +13,15 @@ from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.engine import operations
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds import table
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
-from swarm_agent.data.operations import admission, operations, selection
-from swarm_agent.data.operations.planning import VolumePlanner
+from swarm_agent.data.leader.recovery import reset_restored
+from swarm_agent.data.operations import admission, selection
+from swarm_agent.data.operations.cancellation import plan_cancellation
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
 from tests.unit.data.test_volume_claims import PREFER, REQUIRE, Swarm, mount, with_options
@@ -45,7 +49,7 @@ class ManagedSwarm(Swarm):
 
     @property
     def planner(self):
-        return VolumePlanner(self.store, self.controllers.usage, self.now, self.id())
+        return OperationPlanner(self.store, self.controllers.usage, self.now, self.id())
 
     def complete(self):
         what_if._complete_volume_operations(self)
@@ -128,7 +132,7 @@ def test_report_is_fenced_by_node_operation_and_epoch(swarm):
 
     def is_accepted(node, *about):
         report = VolumeReport(id=operations.make_step_id(*about), done=True)
-        return operations.apply_report(swarm.store, volume, node, report) != volume
+        return table.apply_report(swarm.store, volume, node, report) != volume
 
     assert is_accepted("n1", volume, operation)
     assert not is_accepted("n2", volume, operation)
@@ -145,7 +149,7 @@ def test_task_is_not_assigned_by_a_commit_that_is_rejected(swarm):
     swarm.report("n2", volumes=("data",))
     swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True)))
     groups = swarm.controllers.run(swarm.now)
-    swarm.write(*swarm.planner.plan_cancellation("data", force=False))
+    swarm.write(*plan_cancellation(swarm.planner, "data", force=False))
     assert not all(swarm.commit(groups))
     swarm.settle()
     assert swarm.hosts() == ["n1"]
@@ -271,7 +275,7 @@ def test_new_volumes_are_spread(swarm):
 
 def test_standby_of_a_restored_swarm_is_not_promoted(swarm):
     swarm.start(AUTOMATIC)
-    swarm.write(operations.reset_restored(swarm.volume))
+    swarm.write(reset_restored(swarm.volume))
     assert swarm.suppose(lose=("n1",)).stranded
 
 

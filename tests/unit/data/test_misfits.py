@@ -7,11 +7,11 @@ from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
 from swarm_agent.data.failover import standby_ranking, switchover
-from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map
 from swarm_agent.data.placement.fit import MisfitKind
+from swarm_agent.data.policy.standbys import ReplicationPass
 from tests.lib.data_world import GROUP, NOW, label
 
 REQUIRED = label("host-paths.require=/srv")

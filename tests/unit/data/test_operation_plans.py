@@ -17,6 +17,7 @@ from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.kinds.verify import plan_verification
 from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.operations.cancellation import plan_cancellation
 from swarm_agent.data.placement import fit
 from tests.lib.data_world import (
     BACKUP,
@@ -98,10 +99,10 @@ def test_rekey_and_verification_do_only_what_is_asked(world):
     volume = world.record("a", "n1")
     assert not plan_rekey(world.planner, volume)[0].operation.forced
     assert plan_verification(world.planner, volume, "latest")[0].verification.load is None
-    assert world.planner.plan_cancellation("a", force=False) == []
+    assert plan_cancellation(world.planner, "a", force=False) == []
     world.write(*plan_verification(world.planner, volume, "latest", loads=True))
     assert world.volume().verification.load.image == "db"
-    assert world.planner.plan_cancellation("a", force=False)[0].results["verify"].error == "cancelled"
+    assert plan_cancellation(world.planner, "a", force=False)[0].results["verify"].error == "cancelled"
 
 
 @pytest.mark.parametrize(

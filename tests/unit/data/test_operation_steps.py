@@ -13,9 +13,12 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeStandby,
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
-from swarm_agent.data.engine import steps
+from swarm_agent.data.engine import operations
+from swarm_agent.data.engine.handover import switch_copy
+from swarm_agent.data.kinds import table
+from swarm_agent.data.leader.recovery import reset_restored
 from swarm_agent.data.leader.volume_steps import list_steps
-from swarm_agent.data.operations import operations
+from tests.lib import by_kind
 from tests.lib.data_world import BACKUP, NOW, POLICY, keep, operate, repository, result
 
 
@@ -28,7 +31,7 @@ def begin(world, kind, target, *names, volume=None, **fields):
 def report(world, node, **fields):
     volume = world.volume()
     sent = VolumeReport(id=operations.make_step_id(volume, volume.operations[0]), **fields)
-    return operations.apply_report(world.store, volume, node, sent)
+    return table.apply_report(world.store, volume, node, sent)
 
 
 def list_copies(volume):
@@ -120,17 +123,18 @@ def test_each_step_has_a_deadline(kind, names, minutes):
     }
     for name in names.split():
         assert (
-            steps.compute_deadline(*operate(kind, "n2", name, "end", **fields), NOW) == NOW + minutes * MINUTE
+            table.KINDS[kind].compute_deadline(*operate(kind, "n2", name, "end", **fields), NOW)
+            == NOW + minutes * MINUTE
         )
 
 
 def test_move_holds_its_tasks_from_the_stop_and_numbers_each_transfer(world):
     volume = world.record("a", "n1", {"n2": 5, "n3": 5}, last_snapshot=7)
-    volume = operations.begin(volume, VolumeOperation(id="op", kind="move", target="n2"), 1)
+    volume = by_kind.begin(volume, VolumeOperation(id="op", kind="move", target="n2"), 1)
     seen = []
     while operation := volume.operation:
         seen.append((operation.steps[0], operation.holds, operation.snapshot, volume.owner))
-        volume = operations.advance(world.store, volume, operation, 2)
+        volume = by_kind.advance(world.store, volume, operation, 2)
     assert seen == [
         ("check", False, 0, "n1"),
         ("image", False, 0, "n1"),
@@ -148,7 +152,7 @@ def test_move_holds_its_tasks_from_the_stop_and_numbers_each_transfer(world):
 def test_first_volume_takes_the_snapshots_of_its_set(world):
     volumes = [world.record("b", "n1", {}, last_snapshot=7), world.record("a", "n1", {})]
     (operation,) = operate("backup", "n1", "snapshot", "backup", **operations.plan_set(volumes, 1))
-    begun = [operations.begin(volume, operation, 1) for volume in volumes]
+    begun = [by_kind.begin(volume, operation, 1) for volume in volumes]
     assert [(one.operation.done, one.last_snapshot) for one in begun] == [(True, 8), (False, 8)]
 
 
@@ -157,7 +161,7 @@ def test_backup_takes_a_snapshot_only_if_its_policy_asks(world, consistency, sna
     (operation,) = operate(
         "backup", "n1", "backup", "forget", backup=replace(POLICY, consistency=consistency)
     )
-    assert operations.begin(world.record("a", "n1", {}), operation, 7).operation.snapshot == snapshot
+    assert by_kind.begin(world.record("a", "n1", {}), operation, 7).operation.snapshot == snapshot
 
 
 @pytest.mark.parametrize(
@@ -174,7 +178,7 @@ def test_backup_takes_a_snapshot_only_if_its_policy_asks(world, consistency, sna
 )
 def test_operation_ends_the_replications_that_would_disturb_it(world, running, nodes):
     copying = tuple(VolumeOperation(id=node, kind="replicate", target=node) for node in ("n2", "n3"))
-    volume = operations.begin(world.record("a", "n1", operations=copying), *running, 1)
+    volume = by_kind.begin(world.record("a", "n1", operations=copying), *running, 1)
     assert [one.id for one in volume.operations] == [*nodes.split(), "op"]
 
 
@@ -209,26 +213,26 @@ def test_operation_ends_the_replications_that_would_disturb_it(world, running, n
 def test_operation_is_abandoned_once_it_cannot_succeed(world, running, lost, error):
     world.declare("db", "a")
     world.lose(lost)
-    found = operations.find_error(world.store, world.record("a", "n1", operations=running), *running, NOW)
+    found = by_kind.find_error(world.store, world.record("a", "n1", operations=running), *running, NOW)
     assert found.startswith(error) if error else not found
 
 
 def test_move_ends_when_its_target_is_drained_or_leaves(world):
     member = begin(world, "move", "n2")
     world.set_node("n2", availability="drain")
-    assert operations.find_error(world.store, *member, NOW) == "node n2 was drained"
-    assert not operations.find_error(world.store, *begin(world, "restore", "n2"), NOW)
+    assert by_kind.find_error(world.store, *member, NOW) == "node n2 was drained"
+    assert not by_kind.find_error(world.store, *begin(world, "restore", "n2"), NOW)
     world.edit(world.node("n2"), departure=Departure(mode=ABSENT))
-    assert operations.find_error(world.store, *member, NOW) == "node n2 is leaving the swarm"
+    assert by_kind.find_error(world.store, *member, NOW) == "node n2 is leaving the swarm"
 
 
 def test_prune_ends_when_a_task_uses_the_copy(world):
     member = begin(world, "prune", "n2", "prune", volume={"copies": (keep("n2"),)})
     service = world.declare("db", "a")
     world.run(service, "n2", state=TaskState.SHUTDOWN)
-    assert not operations.find_error(world.store, *member, NOW)
+    assert not by_kind.find_error(world.store, *member, NOW)
     world.run(service, "n2")
-    assert "in use by db.1" in operations.find_error(world.store, *member, NOW)
+    assert "in use by db.1" in by_kind.find_error(world.store, *member, NOW)
 
 
 @pytest.mark.parametrize(
@@ -243,14 +247,14 @@ def test_prune_ends_when_a_task_uses_the_copy(world):
 def test_stop_of_an_unfenced_writer_needs_force_and_a_lost_owner(world, kind, fields, is_complete):
     world.place("db", "a", "n1")
     member = begin(world, kind, "n2", "stop", "activate", **fields)
-    assert not operations.is_step_complete(world.store, *member)
+    assert not by_kind.is_step_complete(world.store, *member)
     world.lose("n1")
-    assert operations.is_step_complete(world.store, *member) == is_complete
+    assert by_kind.is_step_complete(world.store, *member) == is_complete
 
 
 def test_failover_protects_all_data_after_its_snapshot(world):
     record = {"snapshots": {"n2": 5, "n3": 6, "n4": 5}, "copies": (keep("n3", at=5), keep("n4", at=4))}
-    volume = operations.advance(
+    volume = by_kind.advance(
         world.store, *begin(world, "failover", "n2", "activate", snapshot=5, volume=record), 9
     )
     assert list_copies(volume) == ["n1 a diverged", "n3 a diverged", "n4 a moved"]
@@ -267,7 +271,7 @@ def test_restore_keeps_the_replaced_data_and_the_standbys_snapshots(world):
         "surveyed": ("n2", "n4"),
     }
     member = begin(world, "restore", "n1", "activate", restored=VolumeBackup(id="b", at=5), volume=record)
-    volume = operations.advance(world.store, *member, 9)
+    volume = by_kind.advance(world.store, *member, 9)
     assert list_copies(volume) == ["n1 a.kept-op diverged", "n2 7 diverged"]
     assert (volume.gaps, volume.history, volume.surveyed) == (((1, 2), (5, 9)), "", ("n2",))
     assert [one.epoch for one in volume.standbys] == [0, 0]
@@ -277,9 +281,7 @@ def test_restore_keeps_the_replaced_data_and_the_standbys_snapshots(world):
     ("copy", "gaps"), [(keep("n1", at=4), ((4, 9),)), (keep("n1", at=4, snapshot=3), ((3, 9),)), (None, ())]
 )
 def test_restored_copy_lacks_the_writes_since_it_was_saved(world, copy, gaps):
-    assert (
-        operations.advance(world.store, *begin(world, "restore", "n1", "activate", copy=copy), 9).gaps == gaps
-    )
+    assert by_kind.advance(world.store, *begin(world, "restore", "n1", "activate", copy=copy), 9).gaps == gaps
 
 
 @pytest.mark.parametrize(
@@ -300,7 +302,7 @@ def test_restored_copy_lacks_the_writes_since_it_was_saved(world, copy, gaps):
 )
 def test_cancelled_operation_records_what_it_may_have_left(world, running, copies, standbys):
     volume = world.record("a", "n1", {"n2": 5, "n3": 5}, operations=running)
-    volume = operations.abort(world.store, volume, *running, "cancelled", 9)
+    volume = by_kind.abort(world.store, volume, *running, "cancelled", 9)
     assert (volume.owner, list_copies(volume), list(list_standbys(volume))) == (
         "n1",
         copies,
@@ -315,20 +317,20 @@ def test_replication_changes_only_its_own_standby(world):
         world, "replicate", "n3", snapshot=8, volume={"snapshots": {"n2": 5, "n3": 5, "n4": 5}}
     )
     for _ in range(2):
-        volume = operations.abort(world.store, volume, operation, "full", 9)
+        volume = by_kind.abort(world.store, volume, operation, "full", 9)
     assert [(s.snapshot, s.failures, s.error) for s in volume.standbys] == [
         (5, 0, ""),
         (5, 2, "full"),
         (5, 0, ""),
     ]
-    volume = operations.advance(world.store, volume, operation, 9)
+    volume = by_kind.advance(world.store, volume, operation, 9)
     assert volume.standbys[1] == VolumeStandby(node_id="n3", snapshot=8, epoch=1)
 
 
 def test_removal_visits_each_node_in_turn(world):
     record = {"snapshots": {"n2": 5, "n3": 5}, "copies": (keep("n2", reason="diverged"), keep("n3"))}
     member = begin(world, "remove", "n2", "prune", remaining=("n3", "n1"), forced=True, volume=record)
-    volume = operations.advance(world.store, *member, 9)
+    volume = by_kind.advance(world.store, *member, 9)
     assert (volume.operation.target, volume.operation.remaining) == ("n3", ("n1",))
     assert (list_copies(volume), list_standbys(volume)) == (["n3 a moved"], {"n3": 5})
 
@@ -337,7 +339,7 @@ def test_switch_to_another_copy_keeps_all_others(world):
     volume = world.record(
         "a", "n1", {"n2": 5}, copies=(keep("n2"), keep("n3")), results=result("adopt") | result("move")
     )
-    volume = operations.switch_copy(world.store, volume, "n2", 9)
+    volume = switch_copy(world.store, volume, "n2", 9)
     assert list_copies(volume) == ["n1 a diverged", "n2 5 diverged", "n3 a diverged"]
     assert (volume.replicated, volume.standbys, list(volume.results)) == (False, (), ["move"])
 
@@ -346,9 +348,7 @@ def test_switch_to_another_copy_keeps_all_others(world):
 def test_restored_swarm_trusts_no_standby_and_repeats_lookups(world, epoch, state):
     lookup = BackupLookup(location="s3:r", state="failed")
     known = replace(repository(), other_writer=VolumeBackup(id="b"))
-    volume = operations.reset_restored(
-        world.record("a", "n1", {"n2": 5}, epoch=epoch, lookup=lookup, repository=known)
-    )
+    volume = reset_restored(world.record("a", "n1", {"n2": 5}, epoch=epoch, lookup=lookup, repository=known))
     assert (volume.lookup.state, volume.standbys[0].epoch, volume.repository) == (state, 0, repository())
 
 

@@ -7,18 +7,18 @@ from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.volume_records import VolumeStandby
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.failover import standby_ranking
-from swarm_agent.data.failover.replication import ReplicationPass, compute_due_time
 from swarm_agent.data.kinds import replicate
 from swarm_agent.data.map import data_map
-from swarm_agent.data.operations.planning import VolumePlanner
+from swarm_agent.data.policy.standbys import ReplicationPass, compute_due_time
 from tests.lib.data_world import GROUP, NOW, STANDBYS, keep, operate, result
 
 
 def run_replication(world, name="a"):
     """Return a volume's record after one pass."""
     tx = Transaction(world.store, world.controllers.memory, world.now, world.id)
-    planner = VolumePlanner(tx.view, tx.usage, tx.now, "op")
+    planner = OperationPlanner(tx.view, tx.usage, tx.now, "op")
     ReplicationPass(tx, "a", data_map.find_policy(tx.view, "a"), planner, lambda at: at <= tx.now).run()
     return tx.view.volumes.get(name)
 

@@ -7,7 +7,7 @@ from swarm_agent.core.objects.stored.pool_records import FoundSnapshots, PoolSta
 from swarm_agent.core.objects.stored.volume_records import VolumeOperation
 from swarm_agent.data.failover import owners, standby_pools
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import operations
+from tests.lib import by_kind
 from tests.unit.data.test_failover import Group, at
 
 
@@ -30,7 +30,7 @@ def report(group, *seconds, confirmed=None, node="n2"):
 
 def begin(group, kind, target="n2", seconds=20, **fields):
     operation = VolumeOperation(id=kind + target, kind=kind, target=target, **fields)
-    group.write(operations.begin(group.volume, operation, at(seconds)))
+    group.write(by_kind.begin(group.volume, operation, at(seconds)))
 
 
 def test_only_surveyed_nodes_besides_the_owner_have_an_account(group):

@@ -9,9 +9,10 @@ from swarm_agent.core.dispatcher.assignments import assignment
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.data import migrations
+from swarm_agent.data.engine import operations
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.map import claims
-from swarm_agent.data.operations import operations, selection
+from swarm_agent.data.operations import selection
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm
 from tests.unit.data.test_volume_claims import PREFER, mount

@@ -5,13 +5,15 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.kinds.restore import plan_restore
 from swarm_agent.data.map.managed import find_backup
-from swarm_agent.data.operations import planning, selection
+from swarm_agent.data.operations import selection
+from swarm_agent.data.operations.cancellation import plan_cancellation
 from tests.lib.data_world import BACKUP, MOVES, STANDBYS, keep, operate
 
 
@@ -21,7 +23,7 @@ def without_secrets(monkeypatch):
 
 
 def plan(world):
-    return planning.VolumePlanner(world.store, world.usage, world.now, "op")
+    return OperationPlanner(world.store, world.usage, world.now, "op")
 
 
 def refused(text):
@@ -118,11 +120,11 @@ def test_removal_deletes_the_current_copy_last(world):
 def test_installation_is_cancelled_only_by_force_on_a_lost_node(world):
     world.record("a", "n1", operations=operate("restore", "n1", "activate"))
     with refused("n1 is replacing"):
-        plan(world).plan_cancellation("a", force=True)
+        plan_cancellation(plan(world), "a", force=True)
     world.lose("n1")
     with refused("n1 is replacing"):
-        plan(world).plan_cancellation("a", force=False)
-    assert plan(world).plan_cancellation("a", force=True)[0].operation.error
+        plan_cancellation(plan(world), "a", force=False)
+    assert plan_cancellation(plan(world), "a", force=True)[0].operation.error
 
 
 def test_choice_of_the_present_copy_only_ends_its_warning(world):

@@ -14,7 +14,8 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.lookup import LOOKUP
 from swarm_agent.data.map import data_map
-from swarm_agent.data.operations import policies, selection
+from swarm_agent.data.operations import selection
+from swarm_agent.data.policy.starts import VolumePolicyPass
 from tests.lib.data_world import (
     BACKUP,
     DAILY,
@@ -46,9 +47,9 @@ def password(world):
 
 def run(world):
     """Return the kind of the operation that a pass begins, or else the delay of its timer."""
-    method = policies.VolumePolicyPass.run if world.volume() else policies.VolumePolicyPass.create
+    method = VolumePolicyPass.run if world.volume() else VolumePolicyPass.create
     policy = data_map.find_policy(world.store, "a")
-    delay = world.transact(lambda tx: method(policies.VolumePolicyPass(tx, "a", policy)))
+    delay = world.transact(lambda tx: method(VolumePolicyPass(tx, "a", policy)))
     return world.volume().operation.kind if world.volume() and world.volume().operation else delay
 
 

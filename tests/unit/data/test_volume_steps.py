@@ -6,12 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import NodeState, TaskState
-from swarm_agent.data.engine import steps
+from swarm_agent.data.engine import operations, steps
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.adopt import REATTACH, STAGED
+from swarm_agent.data.kinds.move import RETURN
 from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.undo import UNDO
 from swarm_agent.data.leader.volume_steps import list_steps
-from swarm_agent.data.operations import operations
+from swarm_agent.data.operations.cancellation import plan_cancellation
 from tests.unit.data.test_managed_volumes import AUTOMATIC, MOVES, REPLICATED, ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
 
@@ -43,7 +46,7 @@ def swarm():
 
 
 def test_every_step_has_a_rule_with_a_timeout():
-    used = {*operations.STAGED_ADOPTION, *operations.RETURN, *UNDO.steps}.union(*operations.STEPS.values())
+    used = {*STAGED, *REATTACH, *RETURN, *UNDO.steps}.union(*(kind.steps for kind in table.KINDS.values()))
     assert all(steps.RULES[step].timeout > 0 for step in used)
 
 
@@ -144,7 +147,7 @@ def test_copy_into_the_pool_can_be_abandoned(swarm, step, how):
         ("stage", step == "sync")
     ]
     if how == "cancel":
-        swarm.write(*swarm.planner.plan_cancellation("data", force=False))
+        swarm.write(*plan_cancellation(swarm.planner, "data", force=False))
     elif how == "label":
         swarm.deploy()
     swarm.advance(2 * 3600 if how == "timeout" else 1)

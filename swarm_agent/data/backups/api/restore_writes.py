@@ -29,8 +29,9 @@ from swarm_agent.data.backups.api.restore_views import PLAN, PlannedVolumeView, 
 from swarm_agent.data.backups.control import backups, coverage
 from swarm_agent.data.backups.restore import kept_copies, lookups, plans, restores
 from swarm_agent.data.backups.restore.plans import RestoreRemark
+from swarm_agent.data.engine import operations
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
-from swarm_agent.data.operations import operations, planning
 
 OPERATIONS = ("restore", PLAN)
 
@@ -239,7 +240,7 @@ def _begin(
 ) -> list[ManagedVolume]:
     """Return the records that begin the restore of one set of volumes. Raises UserError."""
     store, name = backend.store, command.volume
-    planner = planning.VolumePlanner(view, backend.controllers.usage, backend.manager.replica.now(), id_)
+    planner = OperationPlanner(view, backend.controllers.usage, backend.manager.replica.now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
     if command.copy:
         volume, node_id = volume_operations.load_exactly(planner, name), node.id if node else ""

@@ -8,7 +8,7 @@ For each volume with backup labels, the first rule that applies decides:
    is needed.
 4. A backup that began after this task was created has failed: the task is rejected.
 5. The volume is dumped, and its database is starting: the task waits.
-6. A backup is due, which ``operations.policies`` begins. Retention treats it like one on request.
+6. A backup is due, which ``policy.starts`` begins. Retention treats it like one on request.
 
 A restricted stack leaves out the shared volumes that it may not back up (``other_stacks``). A task without
 any such volume is rejected. A rehearsal makes no backups, so its tasks start at once.

@@ -14,16 +14,15 @@ from swarm_agent.core.objects.stored.volume_records import BackupLookup, Managed
 from swarm_agent.core.objects.volumes import has_copy, is_shared
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.engine.planning import ENABLE
+from swarm_agent.data.engine.planning import ENABLE, OperationPlanner
 from swarm_agent.data.kinds.lookup import plan_lookup
 from swarm_agent.data.map import claims, data_map, managed, node_ranking
 from swarm_agent.data.map.data_map import PlaceEvidence
-from swarm_agent.data.operations.planning import VolumePlanner
 
 RETRY = 30 * SECOND  # while the repository cannot be read
 
 
-def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") -> None:
+def create(tx: Transaction, planner: OperationPlanner, name: str, owner: str = "") -> None:
     """Store the record of a volume for which ``lookups.is_needed``. ``owner``: of a replicated one."""
     backup = managed.find_backup(tx.view, name)
     assert backup is not None

@@ -13,9 +13,9 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup, VolumeOperation
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import outside_data
+from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import compute_deadline
 from swarm_agent.data.map import managed
-from swarm_agent.data.operations import operations
 
 MAX_SKEW = 15 * MINUTE  # between untagged backups that were made together
 ALONE = "pass --alone to restore only this volume"

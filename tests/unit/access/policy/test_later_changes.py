@@ -7,8 +7,8 @@ from swarm_agent.core.control.orchestrator.drain import move
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
+from swarm_agent.data.engine.holds import replace_tasks
 from swarm_agent.data.operations.controllers import _move_slot
-from swarm_agent.data.operations.ownership import _replace_tasks
 from swarm_agent.https.certificates.sources import select_source
 from tests.unit.access.policy.swarm import build_service, build_store, check, put
 from tests.unit.access.policy.test_writes import POLICIES, ROOT, run
@@ -85,7 +85,7 @@ def test_replacement_keeps_its_revision_only_if_the_policy_allows_it(tmp_path, c
         tx = Transaction(swarm.store, backend.controllers.memory, backend.now(), backend.new_id)
         tx.view.group(task.service_id)
         if cause == "volume operation":
-            _replace_tasks(tx, [task])
+            replace_tasks(tx, [task])
         elif cause == "volume":
             _move_slot(tx, swarm.get(), task.slot, "another node")
         else:

@@ -10,7 +10,7 @@ from swarm_agent.data.backups.control import dump_loads, verification
 from swarm_agent.data.backups.control import health as backup_health
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.kinds import verify
-from swarm_agent.data.operations import operations
+from tests.lib import by_kind
 from tests.lib.data_world import (
     BACKUP,
     NOW,
@@ -278,7 +278,7 @@ def test_damage_ends_with_a_repair_and_a_verified_backup(world, error, damage):
 
 @pytest.mark.parametrize(("step", "is_skipped"), [("repair", True), ("verify", True), ("backup", False)])
 def test_sound_volume_skips_the_repair_of_its_group(world, step, is_skipped):
-    volume = operations.begin(
+    volume = by_kind.begin(
         world.record("a", "n1"), *operate("backup", "n1", step, "forget", backup=POLICY), NOW
     )
     assert volume.operation.done == is_skipped
@@ -379,7 +379,7 @@ def test_label_dismisses_a_failed_load(load, failed):
 @pytest.mark.parametrize(("step", "continues"), [("check", True), ("repair", False), ("stop", True)])
 def test_only_a_repair_ends_a_running_verification(world, step, continues):
     world.record("a", "n1", repository=repository(damage="pack"))
-    volume = operations.begin(
+    volume = by_kind.begin(
         begin_verification(world), *operate("backup", "n1", step, "backup", backup=POLICY), NOW
     )
     assert bool(volume.verification) == continues

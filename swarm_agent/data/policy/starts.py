@@ -1,4 +1,4 @@
-"""Starts the operations that a service's labels ask for, and chooses standbys. Pure."""
+"""Starts the operations that a service's labels ask for, in the order of ``VolumePolicyPass.run``. Pure."""
 
 from __future__ import annotations
 
@@ -19,26 +19,30 @@ from swarm_agent.core.store import rehearsal
 from swarm_agent.data.backups.control import backup_first, backups, first_backups, verification
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import lookups, new_volumes
+from swarm_agent.data.engine import operations
+from swarm_agent.data.engine.kind import OperationKind
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import rules
-from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.kinds import undo, verify
-from swarm_agent.data.kinds.adopt import plan_adoption, plan_reattachment
-from swarm_agent.data.kinds.backup import list_backed_up, plan_backup
-from swarm_agent.data.kinds.failover import plan_failover
-from swarm_agent.data.kinds.move import plan_evacuation
-from swarm_agent.data.kinds.rekey import plan_rekey
+from swarm_agent.data.kinds.adopt import ADOPT, plan_adoption, plan_reattachment
+from swarm_agent.data.kinds.backup import BACKUP, list_backed_up, plan_backup
+from swarm_agent.data.kinds.failover import FAILOVER, plan_failover
+from swarm_agent.data.kinds.move import MOVE, plan_evacuation
+from swarm_agent.data.kinds.rekey import REKEY, plan_rekey
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed, sharing
-from swarm_agent.data.operations import operations
-from swarm_agent.data.operations.planning import VolumePlanner
+from swarm_agent.data.policy.standbys import ReplicationPass
 
 RETRY_AFTER_STOP = 10 * MINUTE  # each attempt interrupts the service
+
+_Plan = Callable[[OperationPlanner, ManagedVolume], list[ManagedVolume]]
 
 
 def _compute_delay(volume: ManagedVolume, last: VolumeOperation) -> int:
     """The time before a failed operation is tried again. It doubles with each failure, up to a limit."""
-    stopped = (last.holds and last.kind != "failover" and volume.epoch) or operations.has_moved(last)
-    first = RETRY_AFTER_STOP if stopped or last.error == operations.CANCELLED else RETRY
+    has_interrupted = get_kind(volume, last).has_interrupted(volume, last)
+    first = RETRY_AFTER_STOP if has_interrupted or last.error == operations.CANCELLED else RETRY
     return compute_retry_delay(last.failures, first)
 
 
@@ -50,7 +54,7 @@ class VolumePolicyPass:
         self._name = name
         self._policy = policy
         self._id = tx.new_id()
-        self._planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id, automatic=True)
+        self._planner = OperationPlanner(tx.view, tx.usage, tx.now, self._id, automatic=True)
 
     @property
     def _volume(self) -> ManagedVolume:
@@ -126,24 +130,19 @@ class VolumePolicyPass:
             self._tx.wake(Key(KeyKind.MANAGED_VOLUME, self._name), at)
         return self._tx.now >= at
 
-    def _start(
-        self, kind: str, plan: Callable[[ManagedVolume], list[ManagedVolume]], *, automatic: bool = True
-    ) -> None:
-        """A refusal is stored as a failed operation, so that it is reported like one."""
-        tx, volume = self._tx, self._volume
-        last = volume.results.get(kind)
-        failed = last if last and last.error and last.steps and kind != "backup" else None
+    def _start(self, kind: OperationKind, plan: _Plan, planner: OperationPlanner | None = None) -> None:
+        """Begin an operation, unless it has just failed. A refusal is stored, and reported, as a failure."""
+        tx, volume, planner = self._tx, self._volume, planner or self._planner
+        last = volume.results.get(kind.name)
+        failed = last if last and last.error and last.steps and not kind.has_schedule else None
         if failed and not self._is_due(failed.finished_at + _compute_delay(volume, failed)):
             return
         try:
-            changed = plan(volume)
-        except UserError as err:
+            changed = plan(planner, volume)
+        except UserError as error:
             self._is_due(tx.now + RETRY)
-            if last is None or last.error != str(err) or kind == "backup":
-                refused = VolumeOperation(
-                    id=self._id, kind=kind, target="", error=str(err), automatic=automatic, started_at=tx.now
-                )
-                tx.put(operations.finish(volume, refused, tx.now))
+            if last is None or last.error != str(error) or kind.has_schedule:
+                tx.put(kind.finish(volume, planner.build(kind, error=str(error), started_at=tx.now), tx.now))
             return
         for member in changed:
             tx.put(member)
@@ -163,9 +162,9 @@ class VolumePolicyPass:
         if verdict is None or verdict.awaits_fence:
             return
         if verdict.due and self._is_due(verdict.due):
-            self._start("failover", lambda v: plan_failover(self._planner, v, "", self._policy.max_loss))
+            self._start(FAILOVER, partial(plan_failover, node_id="", max_loss=self._policy.max_loss))
         elif verdict.is_immediate:
-            self._start("failover", lambda v: plan_failover(self._planner, v, "", 0))
+            self._start(FAILOVER, partial(plan_failover, node_id="", max_loss=0))
 
     def _undo_failover(self) -> None:
         tx = self._tx
@@ -178,7 +177,7 @@ class VolumePolicyPass:
         volume = self._volume
         drained = managed.is_evacuating(self._tx.view.nodes.get(volume.owner))
         if drained and self._policy.on_drain == "move" and volume.epoch and not volume.lost_at:
-            self._start("move", partial(plan_evacuation, self._planner))
+            self._start(MOVE, plan_evacuation)
 
     def _adopt(self) -> None:
         volume = self._volume
@@ -194,7 +193,7 @@ class VolumePolicyPass:
                 self._tx.put(
                     replace(volume, owner=owner, hostname=managed.get_hostname(self._tx.view, owner))
                 )
-        self._start("adopt", partial(plan_adoption, self._planner))
+        self._start(ADOPT, plan_adoption)
 
     def _back_up_first(self) -> None:
         """The backup counts as requested, so that repeated migrations displace no earlier backup."""
@@ -202,8 +201,7 @@ class VolumePolicyPass:
         if backup_first.is_due(tx.view, self._name, tx.now) and not any(
             map(data_map.is_busy, list_backed_up(tx.view, self._name))
         ):
-            planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id)
-            self._start("backup", partial(plan_backup, planner), automatic=False)
+            self._start(BACKUP, plan_backup, OperationPlanner(tx.view, tx.usage, tx.now, self._id))
 
     def _back_up(self) -> None:
         tx, volume = self._tx, self._volume
@@ -221,13 +219,13 @@ class VolumePolicyPass:
                 for member in list_backed_up(tx.view, self._name):
                     awaits = member.awaits_first_backup and not is_first
                     tx.put(replace(member, backup_due=tx.now, awaits_first_backup=awaits))
-                self._start("backup", partial(plan_backup, self._planner))
+                self._start(BACKUP, plan_backup)
         elif (
             (at := backup_schedule.find_retry_time(volume, backup, tx.now))
             and self._is_due(at)
             and self._can_back_up(backup)
         ):
-            self._start("backup", partial(plan_backup, self._planner))
+            self._start(BACKUP, plan_backup)
 
     def _is_first_backup_due(self, backup: BackupPolicy) -> bool:
         tx, volume = self._tx, self._volume
@@ -263,7 +261,7 @@ class VolumePolicyPass:
         backup = managed.find_backup(view, self._name)
         at = verification.find_repair_time(volume, backup) if backup else 0
         if backup and at and self._is_due(at) and self._can_back_up(backup):
-            self._start("backup", partial(plan_backup, self._planner))
+            self._start(BACKUP, plan_backup)
 
     def _verify(self) -> None:
         verify.start_if_due(self._tx, self._volume, self._id, self._is_due)
@@ -273,4 +271,4 @@ class VolumePolicyPass:
         backup = managed.find_backup(view, self._name)
         at = backups.find_rekey_time(view, volume, backup) if backup and not volume.lost_at else 0
         if at and self._is_due(at):
-            self._start("rekey", partial(plan_rekey, self._planner))
+            self._start(REKEY, plan_rekey)

@@ -1,10 +1,8 @@
-"""Replicates the volumes of a group as one unit. Pure.
+"""Chooses the standbys of a group's volumes, and when to replicate them as one unit. Pure.
 
 1. All volumes of the unit have the same standbys.
-2. A replication takes their snapshots at one instant, and gives them one number.
-3. The standby is confirmed for all of them in one write, or for none. It keeps the previous set until then.
-4. Nothing is replicated while one of them is lost, because the standby's set may be its last copy.
-5. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
+2. Nothing is replicated while one of them is lost, because the standby's set may be its last copy.
+3. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
    With ``standby-group``, so is one that is paused or has no room for the tasks. A missing image or host
    path replaces none.
 """
@@ -24,12 +22,13 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
+from swarm_agent.data.engine.copies import keep_copy
+from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import owners, standby_ranking, writes
 from swarm_agent.data.kinds.replicate import plan_replication
+from swarm_agent.data.kinds.table import may_replicate
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import operations
-from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.data.placement import fit
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
@@ -54,7 +53,7 @@ class ReplicationPass:
         tx: Transaction,
         name: str,
         policy: VolumePolicy,
-        planner: VolumePlanner,
+        planner: OperationPlanner,
         is_due: Callable[[int], bool],
     ) -> None:
         self._tx = tx
@@ -150,7 +149,7 @@ class ReplicationPass:
             len(standbys) < len(unit)
             or any(operation.target == node_id for volume in unit for operation in volume.operations)
             or not managed.is_ready(tx.view.nodes.get(node_id))
-            or not all(operations.may_replicate(volume, node_id) for volume in unit)
+            or not all(may_replicate(volume, node_id) for volume in unit)
             or not owners.can_send(tx.view, unit[0])
         ):
             return
@@ -176,7 +175,7 @@ def _set_standbys(volume: ManagedVolume, node_ids: list[str], now: int) -> Manag
     partial = {copy.node_id for copy in volume.copies if copy.reason == "partial"}
     # The entry of a returning standby is renewed, so that the next survey can remove it.
     for node_id in sorted((known.keys() - node_ids) | (partial.intersection(node_ids) - known.keys())):
-        volume = operations.keep_copy(volume, node_id, "", "partial", now)
+        volume = keep_copy(volume, node_id, "", "partial", now)
     return replace(
         volume,
         standbys=tuple(known.get(node_id) or VolumeStandby(node_id=node_id) for node_id in node_ids),

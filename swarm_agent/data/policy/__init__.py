@@ -1,0 +1,1 @@
+"""Decides when the operations that labels ask for begin."""

@@ -18,7 +18,7 @@ from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
 from swarm_agent.data.engine import handover
@@ -145,9 +145,9 @@ class UndoKind(MoveKind):
         self, view: View, volume: ManagedVolume, operation: VolumeOperation, now: int
     ) -> ManagedVolume:
         """Make the source the owner again. Both copies equal the snapshot, so the other node is a standby."""
-        returned = handover.hand_over(view, volume, operation.source, now, is_complete=True)
-        standby = VolumeStandby(node_id=volume.owner, snapshot=operation.snapshot, epoch=returned.epoch)
-        returned = replace(returned, standbys=(standby, *returned.standbys))
+        returned = handover.hand_over(
+            view, volume, operation.source, now, is_complete=True, snapshot=operation.snapshot, is_swap=True
+        )
         return self.finish(
             returned, replace(operation, steps=(), target=operation.source, source=volume.owner), now
         )

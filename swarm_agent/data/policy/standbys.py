@@ -5,6 +5,8 @@
 3. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
    With ``standby-group``, so is one that is paused or has no room for the tasks. A missing image or host
    path replaces none.
+4. Of more standbys than are wanted, those stay that lack no image or host path, and then the earlier ones.
+   After an undone failover, the node that could not start the tasks is the last one.
 """
 
 from __future__ import annotations
@@ -79,7 +81,7 @@ class ReplicationPass:
             self._replicate(self._load_unit(), node_id)
 
     def _choose_standbys(self, unit: list[ManagedVolume]) -> None:
-        """An unsuitable standby stays until enough suitable ones have a snapshot."""
+        """An unsuitable or surplus standby stays until those that remain have a snapshot."""
         tx, wanted = self._tx, self._policy.standbys
         chosen = _list_standby_ids(unit)
         suitable = [node_id for node_id in chosen if self._is_suitable(unit, node_id)]
@@ -87,9 +89,10 @@ class ReplicationPass:
             if sum(self._is_failing(unit, node_id) for node_id in chosen) < wanted + MAX_REPLACEMENTS:
                 chosen += self._list_free({unit[0].owner, *chosen})[: wanted - len(suitable)]
             self._is_due(tx.now + MINUTE)
-        current = [node_id for node_id in suitable if managed.has_whole_set(unit, node_id)][:wanted]
+        best = (sorted(suitable, key=self._is_lacking) if len(suitable) > wanted else suitable)[:wanted]
+        is_ready = len(best) == wanted and all(managed.has_whole_set(unit, node_id) for node_id in best)
         for volume in unit:
-            changed = _set_standbys(volume, current if len(current) == wanted else chosen, tx.now)
+            changed = _set_standbys(volume, best if is_ready else chosen, tx.now)
             if changed != volume:
                 tx.put(changed)
 
@@ -102,14 +105,17 @@ class ReplicationPass:
         copies = self._load_unit()[0].copies
         former = {copy.node_id: copy.at for copy in copies if copy.reason == "moved"}
         free = (n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken)
-        view = self._tx.view
-        users = data_map.list_group_users(view, data_map.list_group(view, self._name))
 
         def rank(node: Node) -> tuple[int, ...]:
             is_full = node.get_condition(VOLUME_POOL) is not None
-            return is_full, fit.is_lacking(view, users, node), -former.get(node.id, 0)
+            return is_full, self._is_lacking(node.id), -former.get(node.id, 0)
 
         return [node.id for node in sorted(free, key=rank)]
+
+    def _is_lacking(self, node_id: str) -> bool:
+        view, node = self._tx.view, self._tx.view.nodes.get(node_id)
+        users = data_map.list_group_users(view, data_map.list_group(view, self._name))
+        return node is None or fit.is_lacking(view, users, node)
 
     def _is_failing(self, unit: list[ManagedVolume], node_id: str) -> bool:
         standbys = [s for volume in unit for s in volume.standbys if s.node_id == node_id]

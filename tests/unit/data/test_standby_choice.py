@@ -77,6 +77,23 @@ def test_unsuitable_standby_stays_until_its_successor_has_a_snapshot(world, snap
     assert [copy.node_id for copy in run_replication(world).copies] == left
 
 
+@pytest.mark.parametrize(
+    ("snapshots", "lacking", "standbys"),
+    [
+        ({"n2": 5, "n3": 5}, "", ["n2"]),
+        ({"n2": 5, "n3": 5}, "n2", ["n3"]),
+        ({"n2": 5, "n3": 0}, "n2", ["n2", "n3"]),
+        ({"n2": 0, "n3": 5}, "", ["n2", "n3"]),
+    ],
+)
+def test_surplus_standby_goes_once_the_better_one_has_a_snapshot(world, snapshots, lacking, standbys):
+    world.place("db", "a", "n1", STANDBYS)
+    world.record("a", "n1", snapshots)
+    for node in snapshots:
+        world.describe(node, standby_needs={"db": node != lacking})
+    assert choose(world) == standbys
+
+
 def test_last_owner_is_preferred_unless_its_pool_is_nearly_full(world):
     world.place("db", "a", "n1", GROUP)
     world.record(

@@ -170,8 +170,9 @@ class VolumePolicyPass:
         tx = self._tx
         if self._policy.failover == "auto" and (deadline := undo.find_deadline(self._volume)):
             self._is_due(deadline)
-            for member in undo.plan_undo(tx.view, tx.usage, self._volume, tx.now):
-                tx.put(member)
+            if self._is_due(undo.find_retry_time(self._volume)):
+                for member in undo.plan_undo(tx.view, tx.usage, self._volume, tx.now):
+                    tx.put(member)
 
     def _evacuate(self) -> None:
         volume = self._volume

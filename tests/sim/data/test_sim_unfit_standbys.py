@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.data.engine.steps import RETRY
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_volumes import Row, SimVolumes
 
@@ -164,7 +165,49 @@ def test_changed_copy_prevents_the_return(changed):
         await site.assert_stays(standby)
         advice = await site.read_findings("VOLUME_UNAVAILABLE")
         assert "its return has failed" in advice
+        assert not site.record.results["failover"].source
         assert f"swarmctl volume move data {owner.name}" in advice
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("victim", "step"),
+    [
+        ("standby", "compare"),
+        pytest.param("standby", "seal", marks=slow),
+        pytest.param("owner", "compare-source", marks=slow),
+    ],
+)
+def test_interrupted_return_is_tried_again(victim, step):
+    async def story(site, owner, standby):
+        site.remove_images(standby)
+        await site.fail_over(owner, standby)
+        owner.start()
+        await site.until(lambda: site.record.operation and site.record.operation.steps[0] == step)
+        site.cluster.isolate((standby if victim == "standby" else owner).name)
+        await site.until(lambda: "move" in site.record.results)
+        interrupted = site.record.results["move"]
+        site.cluster.heal()
+        await site.until(lambda: site.writer == owner.name, 120)
+        repeated = site.record.results["move"]
+        assert (bool(interrupted.error), repeated.error) == (True, "")
+        assert repeated.id != interrupted.id
+        assert repeated.started_at >= interrupted.finished_at + RETRY
+
+    play(story)
+
+
+@slow
+def test_cancelled_return_is_not_tried_again():
+    async def story(site, owner, standby):
+        site.remove_images(standby)
+        await site.fail_over(owner, standby)
+        owner.start()
+        await site.until(lambda: site.record.operation)
+        await site.cluster.api("POST", "/swarm-agent/volumes/data/cancel", {})
+        await site.assert_stays(standby)
+        assert not site.record.results["failover"].source
 
     play(story)
 

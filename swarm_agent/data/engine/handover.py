@@ -6,15 +6,21 @@ former owner in charge.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
+from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.spec.defaults import is_replicated
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
 from swarm_agent.data.engine.copies import keep_copy, keep_snapshots, mark_diverged
+from swarm_agent.data.engine.holds import WRITE_GROUP
 from swarm_agent.data.failover import owners, writes
-from swarm_agent.data.map import claims, managed
+from swarm_agent.data.map import claims, data_map, managed
 
 
 def hand_over(
@@ -122,3 +128,19 @@ def update_claims(
             previous = (copy for copy in claim.previous if not (copy.untracked and copy.node_id == new.owner))
             changed = replace(changed, restored=False, previous=tuple(previous))
         tx.put(changed)
+
+
+def retry_rejected(tx: Transaction, left: Mapping[str, str]) -> None:
+    """End the back-off of the slots that their former node has rejected, which may last five minutes.
+
+    ``left``: the former owners, by volume.
+    """
+    for user in data_map.list_group_users(tx.view.base, left):
+        tasks = data_map.list_slot_tasks(tx.view.base, [user])
+        former = (task for task in tasks if task.node_id in left.values())  # the next one may exist already
+        last = max(former, key=lambda task: task.created_at, default=None)
+        is_rejected = last and last.status.state == TaskState.REJECTED
+        if is_rejected and is_replicated(user.service.spec) and user.service.id not in tx.quarantined:
+            tx.view.group(user.service.id)
+            retry_slot(tx, user.service, user.slot)
+    tx.view.group(WRITE_GROUP)

@@ -227,6 +227,3 @@ class OperationKind:
         self, tx: Transaction, old: ManagedVolume, new: ManagedVolume, operation: VolumeOperation
     ) -> None:
         """Write the other records that change together with a volume's at the end of a step."""
-
-    def after_step(self, tx: Transaction, members: list[Member], changed: list[ManagedVolume]) -> None:
-        """React to the end of a step, once the records of all members are written."""

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.data.engine import holds, operations
+from swarm_agent.data.engine import handover, holds, operations
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.engine.steps import RETRY
@@ -95,7 +95,9 @@ def _write(tx: Transaction, kind: OperationKind, members: list[Member], changed:
     for (old, operation), new in zip(members, changed, strict=True):
         tx.put(new)
         kind.update_related(tx, old, new, operation)
-    kind.after_step(tx, members, changed)
+    pairs = zip((volume for volume, _ in members), changed, strict=True)
+    if left := {old.id: old.owner for old, new in pairs if new.owner != old.owner}:
+        handover.retry_rejected(tx, left)
 
 
 def _retry_failed(tx: Transaction, kind: OperationKind, members: list[Member]) -> bool:

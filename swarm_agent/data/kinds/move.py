@@ -9,24 +9,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import ClassVar
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition
-from swarm_agent.core.objects.spec.defaults import is_replicated
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
 from swarm_agent.data.engine import handover, planning
 from swarm_agent.data.engine.copies import find_displaced, keep_remains
-from swarm_agent.data.engine.holds import WRITE_GROUP
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.engine.planning import OperationPlanner
@@ -195,10 +190,6 @@ class MoveKind(OperationKind):
         if new.epoch != old.epoch or not has_moved(operation):
             handover.update_claims(tx, old, new)
 
-    def after_step(self, tx: Transaction, members: list[Member], changed: list[ManagedVolume]) -> None:
-        pairs = zip((volume for volume, _ in members), changed, strict=True)
-        _retry_rejected(tx, {old.id: old.owner for old, new in pairs if new.owner != old.owner})
-
 
 MOVE = MoveKind()
 
@@ -209,16 +200,3 @@ def _find_start_error(view: View, volume: ManagedVolume, operation: VolumeOperat
     if managed.is_missing(view, volume):
         return "the volume was deleted"
     return arrival.find_failure(view, volume, operation)
-
-
-def _retry_rejected(tx: Transaction, left: Mapping[str, str]) -> None:
-    """End the back-off of the slots that their former node has rejected, which may last five minutes."""
-    for user in data_map.list_group_users(tx.view.base, left):
-        tasks = data_map.list_slot_tasks(tx.view.base, [user])
-        former = (task for task in tasks if task.node_id in left.values())  # the next one may exist already
-        last = max(former, key=lambda task: task.created_at, default=None)
-        is_rejected = last and last.status.state == TaskState.REJECTED
-        if is_rejected and is_replicated(user.service.spec) and user.service.id not in tx.quarantined:
-            tx.view.group(user.service.id)
-            retry_slot(tx, user.service, user.slot)
-    tx.view.group(WRITE_GROUP)

@@ -5,11 +5,14 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.core.objects.stored.departure_records import ABSENT, Departure
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
+from swarm_agent.data.departures.bookings import PlannedUsage
 from swarm_agent.data.failover import standby_ranking, switchover
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map
+from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.fit import MisfitKind
 from swarm_agent.data.policy.standbys import ReplicationPass
 from tests.lib.data_world import GROUP, NOW, label
@@ -88,6 +91,23 @@ def test_path_on_another_node_refuses_a_move_but_no_failover(world):
     world.edit(record, present=(), absent=absent | {"n4": PathState(missing=1)})
     assert fail_over(world, node="n3") == "n3"
     assert find(world, "n3") is MisfitKind.PATH
+
+
+def test_findings_name_what_would_refuse_a_failover(world):
+    build(world, labels=GROUP | label("placement.affinity=service!=other"))
+    volume = world.volume()
+    assert not advice.describe_misfit(world.store, volume, volume.standbys[1])
+    world.run(world.declare("other"), "n3")
+    refusal = standby_ranking.find_group_misfit(world.store, world.usage, "a", world.node("n3"))
+    assert advice.describe_misfit(world.store, volume, volume.standbys[1]) == refusal.text
+
+
+@pytest.mark.parametrize(("partner", "fits"), [("n1", True), ("n2", True), ("n3", False)])
+def test_departure_keeps_a_task_beside_a_service_that_stays(world, partner, fits):
+    world.run(world.declare("other"), partner)
+    service = world.declare("web", labels=label("placement.affinity=service==other"))
+    world.edit(world.node("n1"), departure=Departure(mode=ABSENT))
+    assert (not PlannedUsage(world.store, world.usage).place([(service, 1)], world.node("n2"))) == fits
 
 
 def test_constraint_refuses_a_failover(world):

@@ -4,7 +4,7 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 
 1. No task has changed the project's files in it: they are made again (``project_files``).
 2. Its group has a standby that is not lost too, and no newer backups: it fails over. A failover that fails is
-   retried, and never gives way to an older backup.
+   retried, and never gives way to an older backup. If a former owner has more writes, the user has to choose.
 3. It has a backup, but a standby has newer snapshots of all volumes of that backup: they are restored there.
 4. Another node may have a newer copy than the last backup, or that backup is of other data or has writes that
    a restore has undone: the user has to choose.
@@ -49,7 +49,7 @@ from swarm_agent.data.kinds.backup import list_backed_up
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.restore import plan_copy_restore, plan_restore
 from swarm_agent.data.map import claims, data_map, managed, operation_traits, other_copies, task_data
-from swarm_agent.data.operations import advice
+from swarm_agent.data.operations import advice, former_owners
 
 ANY_LOSS = 1 << 62
 RETRY_AFTER_CANCEL = 10 * MINUTE
@@ -192,6 +192,11 @@ class _LostNode(LeavingDraft):
                 f"the standby of volume {name} is on {hosts}, which is down. Start it, or declare it lost too"
             )
             raise _Refusal("standby-down", text)
+        former = former_owners.find_newer(view, volume, max(one.snapshot for one in standbys))
+        if former and self._is_spared(former.node_id):
+            raise _Refusal(
+                "newer-copy", f"volume {name} of {self._host}: {advice.format_recovery(view, volume)}"
+            )
         members = plan_failover(self._scope.planner(), volume, "", ANY_LOSS, force=True)
         if healthy := [one.id for one in members if not managed.is_lost(view, one)]:
             raise FailedPrecondition(

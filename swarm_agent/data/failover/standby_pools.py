@@ -7,12 +7,15 @@ its snapshots. If its pool differs, it reports what it has, and deletes nothing 
 2. A standby that lacks its confirmed snapshot stops counting as current, and all its snapshots are kept.
    The owner must still have the writes up to the lost one.
 3. A transfer or prune on that node ends, because its step would not spare the kept snapshots.
+4. The volumes that such a standby keeps may have gone back in time too. So has that of an owner with an older
+   pool, which becomes a standby without a snapshot.
 """
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.pool_records import ExpectedSnapshots
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume
 from swarm_agent.core.store import View
@@ -57,7 +60,16 @@ def reconcile(view: View, volume: ManagedVolume) -> ManagedVolume:
         if found and expected and found.confirmed == expected.confirmed and not expected.fits(found.numbers):
             volume = _correct(volume, node.id, expected, found.numbers)
             volume = _end_deletions(volume, node.id, node.description.hostname)
-    return volume
+    return _mark_older(view, volume)
+
+
+def _mark_older(view: View, volume: ManagedVolume) -> ManagedVolume:
+    """Apply rule 4. The mark is stored, because the standby's next replication ends the evidence."""
+    older = {one.node_id for one in volume.standbys if one.epoch == volume.epoch and not one.snapshot}
+    if not (older and view.cluster and features.is_upgraded(view.cluster.feature_level)):
+        return volume
+    copies = (replace(c, may_be_older=True) if c.name and c.node_id in older else c for c in volume.copies)
+    return replace(volume, copies=tuple(copies))
 
 
 def _correct(

@@ -30,7 +30,7 @@ from swarm_agent.data.engine import operations
 from swarm_agent.data.failover import leasing, owners, standby_needs
 from swarm_agent.data.findings import failovers
 from swarm_agent.data.map import data_map, managed, other_copies
-from swarm_agent.data.operations import advice
+from swarm_agent.data.operations import advice, former_owners
 from swarm_agent.status.findings import CODES, Finding, finding
 
 
@@ -77,7 +77,7 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 other = ", or run one of the commands in this finding" if "swarmctl" in text else ""
                 found = replace(found, do=f"repair {volume.hostname}{other}")
                 if text == advice.describe_failed_start(view, volume):
-                    remedy = f"provide what is missing on {volume.hostname}{other}"
+                    remedy = _format_provision(view, volume, other)
                     found = replace(found, means="its task cannot start beside its data", do=remedy)
             elif code == "VOLUME_COPY_DIVERGED":
                 found = replace(found, do=_format_diverged(view, volume))
@@ -85,6 +85,16 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 remedies = (gap.remedy or found.do for gap in _list_own_gaps(view, volume, now))
                 found = replace(found, do="; ".join(dict.fromkeys(remedies)))
             yield found
+
+
+def _format_provision(view: View, volume: ManagedVolume, other: str) -> str:
+    """Return what to do about a task that cannot start beside its data."""
+    remedy = f"provide what is missing on {volume.hostname}"
+    if former_owners.find_unsent(view, volume):
+        return (
+            f"follow the first remedy in this finding. If you {remedy}, the task starts without those writes"
+        )
+    return remedy + other
 
 
 def describe_due_failovers(view: View, node_id: str, now: int) -> str:
@@ -289,13 +299,18 @@ def _describe_diverged(view: View, volume: ManagedVolume, copies: Sequence[KeptC
 
 def _format_diverged(view: View, volume: ManagedVolume) -> str:
     """Return the advice for the newest diverged copy. It is the same for all volumes of the group."""
-    if volume.lost_at or volume.broken_at:
+    if volume.lost_at or volume.broken_at or _awaits_return(view, volume):
         return "keep the copy, and first bring the volume back: see swarmctl doctor"
     copy = max(list_diverged(view, volume), key=lambda one: one.at)
     if lost_node(view.nodes.get(copy.node_id)):
         return f"nothing until {managed.get_hostname(view, copy.node_id)} returns with the copy"
     prune = failovers.format_prune(view, volume.id, copy.node_id)
     return f"{CODES['VOLUME_COPY_DIVERGED'].do}; to give them up, run {prune} --force"
+
+
+def _awaits_return(view: View, volume: ManagedVolume) -> bool:
+    """Return whether a task of the group cannot start, so that the data may yet return to a kept copy."""
+    return any(advice.describe_failed_start(view, one) for one in failovers.list_records(view, volume.id))
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

@@ -1,6 +1,12 @@
 """The advice for a managed volume that a task cannot use, and the rule for newer copies. Pure.
 
-The remedies for lost data come in this order:
+The remedy that loses least comes first. One of these may precede a failover:
+
+- the return to a former owner's copy that has more writes (``former_owners``);
+- backups of the whole group that are newer than the standby's snapshot;
+- a move from a broken owner that can still send its data.
+
+The other remedies for lost data come in this order:
 
 1. A failover, if a reachable standby has snapshots of the whole group.
 2. A reachable copy that may be newer than the last backup, such as a standby's snapshot of only this volume.
@@ -44,6 +50,7 @@ from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser
+from swarm_agent.data.operations import former_owners
 from swarm_agent.data.placement import fit
 from swarm_agent.data.placement.fit import MisfitKind
 
@@ -62,7 +69,8 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
     errors = (f"a failover failed ({s.error}); " for s in volume.standbys if managed.has_failed(volume, s))
     standbys = standby_ranking.rank_standbys(view, volume)
     if standbys and rules.find_outage(view, volume):
-        remedies = [_format_standbys(view, volume, standbys[0], now)]
+        better = _list_smaller_losses(view, volume, standbys[0], now)
+        remedies = [*better, _format_standbys(view, volume, standbys[0], now)]
     elif owners.is_rewound(view, volume) and not managed.is_missing(view, volume):
         remedies = [*_list_absent_standbys(view, volume), *_list_restores(view, volume)]
         if owners.find_rewind(view, volume) == NO_DATA and not lost_node(view.nodes.get(volume.owner)):
@@ -71,6 +79,58 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
         returns = (*_list_owner_return(view, volume), *_list_absent_standbys(view, volume))
         remedies = [*returns, _format_restores(view, volume)]
     return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
+
+
+def _list_smaller_losses(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int) -> list[str]:
+    """Return the remedy that loses less than a failover to this standby, if there is one."""
+    if copy := former_owners.find_newer(view, volume, standby.snapshot):
+        return [_format_former(view, volume, copy)]
+    if not writes.estimate_loss(view, volume, standby, now):
+        return []
+    unit = managed.list_unit(view, volume)
+    if all(_has_later_backup(view, one, standby.snapshot) for one in unit):
+        return [f"to continue from the last backup, which is newer, {format_backup_restore(view, volume)}"]
+    if _can_move(view, volume, standby) and not any(one.lost_at for one in unit):
+        command = f"swarmctl volume move {volume.id} {name_node(view, standby.node_id)}"
+        return [f"to keep all writes, run {command}"]
+    return []
+
+
+def _has_later_backup(view: View, volume: ManagedVolume, snapshot: int) -> bool:
+    """Return whether a lost volume has a complete backup of its present data from after a snapshot."""
+    last = volume.last_backup
+    if last is None or last.at <= snapshot or last.shrunk_from or replacements.describe_origin(volume, last):
+        return False
+    return managed.is_lost(view, volume) and managed.find_backup(view, volume.id) is not None
+
+
+def _can_move(view: View, volume: ManagedVolume, standby: VolumeStandby) -> bool:
+    """Return whether a broken owner has sent a snapshot despite its fault, and no move has failed since."""
+    node, last = view.nodes.get(standby.node_id), volume.results.get("move")
+    has_failed = standby.error or (last and last.error and last.finished_at > volume.broken_at)
+    if has_failed or not 0 < volume.broken_at < standby.snapshot:
+        return False
+    return owners.can_send(view, volume) and node is not None and _can_take(view, volume, node)
+
+
+def _format_former(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
+    """Return how to continue the group from a copy that ``former_owners`` has found."""
+    node, wish = view.nodes.get(copy.node_id), "to keep the writes that the last failover has lost"
+    assert node is not None
+    if copy.reason == "moved":
+        wish = f"to continue from the newer copy of the move at {_format_time(copy.at)}"
+    names = data_map.list_group(view, volume.id)
+    is_refused = fit.describe_move_refusal(view, None, data_map.list_group_users(view, names), node)
+    pool = node.description.pool  # until it is checked, it may be an older one
+    if is_refused or not _is_usable(node) or (pool and pool.is_unchecked):
+        host = node.description.hostname
+        return f"{wish}, " + (f"bring {host} back" if lost_node(node) else f"let {host} run the tasks again")
+    run, force = _format_fencing(view, managed.list_unit(view, volume))
+    options = f"{' --group' * (len(names) > 1)} --copy {copy.id} --node {name_node(view, node.id)}{force}"
+    text = f"{wish}, {run} swarmctl volume restore {volume.id}{options}"
+    if not _can_take(view, volume, node) and (other := _choose_escape(view, volume, view.nodes.all())):
+        text += f", and then swarmctl volume move {volume.id} {name_node(view, other.id)}"
+    return text
 
 
 def format_moved_recovery(view: View, name: str, owner: Node) -> str:
@@ -174,22 +234,35 @@ def _describe_return(view: View, failover: VolumeOperation) -> str:
 
 
 def _format_escape(view: View, volume: ManagedVolume, nodes: Iterable[Node]) -> str:
-    """Return the move to the best of these nodes, or "". Former owners and standbys need the least data."""
+    """Return the way to the best of these nodes, or "". A move takes only the owner's data along."""
+    node, copy = _choose_escape(view, volume, nodes), former_owners.find_unsent(view, volume)
+    remedies = [_format_former(view, volume, copy)] if copy else []
+    if node is not None and not (copy and copy.node_id == node.id):
+        command = f"swarmctl volume move {volume.id} {name_node(view, node.id)}"
+        remedies.append(
+            f"to continue on {node.description.hostname}{' without them' if copy else ''}, run {command}"
+        )
+    return f": {'; '.join(remedies)}" if remedies else ""
+
+
+def _choose_escape(view: View, volume: ManagedVolume, nodes: Iterable[Node]) -> Node | None:
+    """Return the best node that can run the tasks. Former owners and standbys need the least data."""
     left_at = {copy.node_id: copy.at for copy in volume.copies if copy.name == volume.id}
     standbys = {one.node_id for one in volume.standbys}
-    others = (node for node in nodes if node.id != volume.owner and takes_tasks(node))
-    for node in sorted(others, key=lambda node: (-left_at.get(node.id, 0), node.id not in standbys, node.id)):
-        if _can_take(view, volume, node):
-            command = f"swarmctl volume move {volume.id} {name_node(view, node.id)}"
-            return f": to continue on {node.description.hostname}, run {command}"
-    return ""
+    others = (node for node in nodes if node.id != volume.owner)
+    ranked = sorted(others, key=lambda node: (-left_at.get(node.id, 0), node.id not in standbys, node.id))
+    return next((node for node in ranked if _can_take(view, volume, node)), None)
+
+
+def _is_usable(node: Node) -> bool:
+    pool = node.description.pool
+    has_pool = "btrfs" in node.description.volume_tools and not (pool and pool.fault)
+    return has_pool and takes_tasks(node)
 
 
 def _can_take(view: View, volume: ManagedVolume, node: Node) -> bool:
     users = data_map.list_group_users(view, data_map.list_group(view, volume.id))
-    pool = node.description.pool
-    has_pool = "btrfs" in node.description.volume_tools and not (pool and pool.fault)
-    return has_pool and not fit.is_lacking(view, users, node)
+    return _is_usable(node) and not fit.is_lacking(view, users, node)
 
 
 def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:
@@ -230,7 +303,9 @@ def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
     if standbys := standby_ranking.rank_standbys(view, volume):
         places = [standbys[0].node_id]
         since = f" with the snapshot of {_format_time(standbys[0].snapshot)}"
-        remedies = [_format_failover(view, volume, standbys[0])]
+        former = former_owners.find_newer(view, volume, standbys[0].snapshot)
+        remedies = [_format_former(view, volume, former)] if former else []
+        remedies.append(_format_failover(view, volume, standbys[0]))
     else:
         copies = [copy for copy in _list_offered(view, volume) if _may_be_newer(view, volume, copy)]
         places, since = [copy.node_id for copy in copies], ""
@@ -330,7 +405,8 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
     if misfit := describe_misfit(view, volume, standby):
         text += f" (but {misfit})"
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
-    if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
+    is_offered = former_owners.find_newer(view, volume, standby.snapshot)
+    if newer and newer.reason == "diverged" and not (newer.may_be_older or is_offered):
         text += f"; {_format_copy_restore(view, volume, newer)}"
     return text
 
@@ -484,14 +560,19 @@ def _list_reachable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
 
 
 def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
-    """Return the best kept snapshot, the best kept volume after it, and the copies without a record."""
+    """Return the best kept snapshot, the best kept volume after it, and the copies without a record.
+
+    The volume comes first if it is known to have more writes. Its time may be only that of a renaming.
+    """
     snapshot = _choose_copy(
         view, volume, [c for c in other_copies.list_restorable(view, volume) if c.snapshot]
     )
     later = [c for c in volume.copies if c.name and (snapshot is None or c.at > snapshot.snapshot)]
     unrecorded = other_copies.list_unrecorded(view, volume)
     unrecorded.sort(key=lambda copy: not _may_be_newer(view, volume, copy))
-    return [*filter(None, (snapshot, _choose_copy(view, volume, later))), *unrecorded[:MAX_UNRECORDED]]
+    kept = _choose_copy(view, volume, later)
+    is_newer = snapshot and kept == former_owners.find_newer(view, volume, snapshot.snapshot)
+    return [*filter(None, (kept, snapshot) if is_newer else (snapshot, kept)), *unrecorded[:MAX_UNRECORDED]]
 
 
 def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> KeptCopy | None:

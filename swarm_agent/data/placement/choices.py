@@ -27,7 +27,7 @@ def format_choices(
     own = view.volume_claims.by("slot", (claim.service, claim.slot))
     siblings = [one for one in own if one.volume != claim.volume and slot_volumes.is_declared(view, one)]
     siblings.sort(key=lambda one: one.volume)
-    targets = _list_targets(usage, claim, siblings, used, requirements, preferences)
+    targets = _list_targets(view, usage, claim, siblings, used, requirements, preferences)
     target = next(targets, None)
     host = advice.name_node(view, target.id) if target else "NODE"
     scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
@@ -78,6 +78,7 @@ def _has_data(node: Node | None, claim: VolumeClaim) -> bool:
 
 
 def _list_targets(
+    view: View,
     usage: ClusterUsage,
     claim: VolumeClaim,
     siblings: list[VolumeClaim],
@@ -85,14 +86,21 @@ def _list_targets(
     requirements: Requirements,
     preferences: Preferences,
 ) -> Iterator[Node]:
-    """Yield the nodes that accept the task, first those with older copies and without another task's."""
+    """Yield the nodes that accept the task, first those with older copies and without another task's.
 
-    def rank(node: Node) -> tuple[bool, bool, int, bool, str]:
+    Of several older copies, the one that was in use last lacks the fewest writes.
+    """
+    kept = other_copies.map_former(view.volumes.get(claim.volume))
+    former = [*(copy.node_id for copy in claim.previous if not copy.deleted), *kept]
+    order = {node_id: number for number, node_id in enumerate(former, 1)}
+
+    def rank(node: Node) -> tuple[bool, bool, int, bool, int, str]:
         is_own = node.id == claim.current.node_id
         is_empty = is_own or not claims.may_have_data(node, claim)
         lacking = sum(not claims.may_have_data(node, one) for one in siblings)
         is_other_host = node.description.hostname != claim.current.hostname
-        return node.id in used and not is_own, is_empty, lacking, is_other_host, node.description.hostname
+        is_shared, age = node.id in used and not is_own, 0 if is_empty else -order.get(node.id, 0)
+        return is_shared, is_empty, lacking, is_other_host, age, node.description.hostname
 
     others = [one for one in usage.rows.values() if claim.current.deleted or one.id != claim.current.node_id]
     preferences = preferences._replace(held=())

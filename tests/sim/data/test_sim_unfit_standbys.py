@@ -236,7 +236,38 @@ def test_failover_that_lost_writes_is_not_undone():
         owner.start()
         await site.assert_stays(standby)
         assert "move" not in site.record.results
-        assert f"swarmctl volume move data {owner.name}" in await site.read_findings("VOLUME_UNAVAILABLE")
+        advice = await site.read_findings("VOLUME_UNAVAILABLE")
+        assert f"swarmctl volume restore data --group --copy data --node {owner.name}" in advice
+        body = {"Backup": "copy:data", "Group": True, "Node": owner.name}
+        await site.cluster.api("POST", "/swarm-agent/volumes/data/restore", body)
+        await site.until(lambda: site.writer == owner.name)
+        assert not any(site.lost.values())
+
+    play(story)
+
+
+@slow
+@pytest.mark.parametrize("is_noticed_first", [False, True])
+def test_copy_on_an_older_disk_is_not_advised_after_a_failover(is_noticed_first):
+    async def story(site, owner, standby):
+        image = owner.volumes.copy_disk()
+        await asyncio.sleep(35)
+        site.remove_images(standby)
+        await owner.power_cut()
+        with site.accept_loss():
+            owner.volumes.restore_disk(image)
+        if is_noticed_first:
+            owner.start()
+            await site.until(lambda: site.record.lost_at and owner.daemon.member.in_session())
+            await asyncio.sleep(10)
+            await site.cluster.api("POST", "/swarm-agent/volumes/data/failover", {"AcceptLoss": "2m"})
+        await site.until(lambda: site.record.hostname == standby.name)
+        if not is_noticed_first:
+            owner.start()
+        await site.assert_stays(standby)
+        advice = await site.read_findings("VOLUME_UNAVAILABLE")
+        assert f"swarmctl volume move data {owner.name}" in advice
+        assert "volume restore" not in advice
 
     play(story)
 

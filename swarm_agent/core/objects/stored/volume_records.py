@@ -33,6 +33,7 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
     snapshot: int = 0  # the copy is this snapshot of a standby, and has no name
     verified: bool = False  # partial: its node has confirmed that data remains
     is_ahead: bool = False  # a snapshot from a time that the managers' state has lost
+    may_be_older: bool = False  # than ``at`` suggests, because its node's pool has gone back in time
 
     @property
     def id(self) -> str:

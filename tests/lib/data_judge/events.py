@@ -62,6 +62,18 @@ class Player:
             if self._is_settled:
                 self._settle()
             self._stall_transfers(False)
+        self._give_up_copies()
+
+    def _give_up_copies(self) -> None:
+        """Follow the warnings that remain. Their commands may delete only rows that were given up before."""
+        ledger = self.ledger
+        for _ in range(ROUNDS):
+            with ledger.accept_loss():
+                is_advised = self.operator.give_up_copy()
+            if not is_advised:
+                break
+            ledger.required.update(*(ledger.wanted[name] for name in self.site.list_data()))
+            self.promises.check_ledger()
 
     def _insist(self, condition: object, promise: str, evidence: object) -> None:
         self.promises.require(condition, promise, evidence)

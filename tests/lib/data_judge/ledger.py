@@ -32,6 +32,7 @@ class Rewind(NamedTuple):
     missing: list[Row]
     operation: str  # that has installed the copy, if any
     better: dict[str, int]  # the usable places with more of the wanted rows, and how many more
+    avoidable: dict[str, int]  # likewise, of the complete copies at the time of an advised command
     instant: float | None  # the time of the last write before the volume had the kept rows; None without rows
 
     @property
@@ -61,6 +62,7 @@ class Ledger(SimVolumes):
         self.is_idle = False  # the tasks run, but write nothing
         self._written = defaultdict(list)  # by name: the times of all writes, also of those given up
         self._installed = defaultdict(dict)  # by name and host: the copies that no task has used yet
+        self._choices = {}  # by name and place: the wanted rows of complete copies when advice was followed
         super().__init__(cluster)
 
     def _equip(self, host):
@@ -151,17 +153,16 @@ class Ledger(SimVolumes):
     def _acknowledge(self, host: str, rows: list[Row], row: Row) -> None:
         name = row.volume
         installed = self._installed.pop(name, {}).get(host, Installation("", host, set()))
+        choices = self._choices.pop(name, {})
         if rows != self.history[name] and (missing := sorted(set(self.history[name]) - set(rows))):
             own = len(self.wanted[name].intersection(rows))
             unusable = installed.broken if installed.operation == "failover" else ()
             counts = self.count_usable(name).items()
             better = {place: count - own for place, count in counts if count > own and place not in unusable}
             instant = self._find_instant(name, rows, missing) if rows else None
-            self.unjudged.append(
-                Rewind(
-                    name, installed.host, row.at, list(rows), missing, installed.operation, better, instant
-                )
-            )
+            avoidable = {place: count - own for place, count in choices.items() if count > own}
+            found = name, installed.host, row.at, list(rows), missing, installed.operation
+            self.unjudged.append(Rewind(*found, better, avoidable, instant))
         if not (self.is_idle and rows):
             rows.append(row)
             self._written[name].append(row.at)
@@ -175,9 +176,9 @@ class Ledger(SimVolumes):
             return kept[-1].at
         return max(at for at in self._written[name] if at < missing[0].at)
 
-    def _list_copies(self) -> Iterator[tuple[str, list[Row]]]:
+    def _list_copies(self, *, has_snapshots: bool = True) -> Iterator[tuple[str, list[Row]]]:
         for host, storage in self.storages.items():
-            snapshots = (rows for own in storage.snapshots.values() for rows in own.values())
+            snapshots = (rows for own in storage.snapshots.values() for rows in own.values() if has_snapshots)
             for rows in (*map(storage.read, storage.host.engine.volumes), *storage.pool.values(), *snapshots):
                 yield host, rows
         yield from ((host, rows) for (host, _), rows in self.folders.items())
@@ -186,14 +187,27 @@ class Ledger(SimVolumes):
     def _list_stored(self) -> set[Row]:
         return set().union(*(rows for place, rows in self._list_copies() if place not in self.gone))
 
-    def count_usable(self, name: str) -> dict[str, int]:
+    def count_usable(self, name: str, *, has_snapshots: bool = True) -> dict[str, int]:
         """Return the number of wanted rows in the best copy of each working place that has any."""
         found = {}
-        for place, rows in self._list_copies():
+        for place, rows in self._list_copies(has_snapshots=has_snapshots):
             count = 0 if place in self.broken | self.gone else len(self.wanted[name].intersection(rows))
             if count > found.get(place, 0):
                 found[place] = count
         return found
+
+    def note_choices(self, names: list[str]) -> None:
+        """Record the copies to which any command could lead now. A snapshot may be unconfirmed.
+
+        Once a part of a group has been written after its failover, a return would lose those rows instead.
+        """
+        volumes = {name for name in names if not is_path(name) and self.history[name]}
+        unused = {
+            n for n in volumes if any(one.operation == "failover" for one in self._installed[n].values())
+        }
+        for name in names:
+            if name not in unused or unused == volumes:
+                self._choices[name] = self.count_usable(name, has_snapshots=False)
 
     def list_current(self, name: str) -> set[str]:
         """Return the working hosts that have all rows of the copy that was last written."""

@@ -14,6 +14,7 @@ _OPTION = rf" --(?:(?:accept-loss|copy|node|service|slot|from|backup-of) {_WORD}
 _VERB = rf"volume (?:use|move) {NAME} {_WORD}|volume (?:failover|restore|accept) {NAME}|stack \w+ shop\b"
 _REMEDY = re.compile(rf"(and then )?swarmctl ((?:{_VERB})(?:{_OPTION})*)")
 _IF_BACKED_UP = re.compile(rf"if swarmctl volume backups lists one, [^;]*volume restore ({NAME})[^;]*")
+_PRUNE = re.compile(rf"swarmctl (volume prune {NAME}(?:{_OPTION})*)")
 ROUNDS = 5  # a site has at most three volumes and a path, and each may need a command
 REMOVAL_S = 150
 
@@ -50,6 +51,7 @@ class Operator:
         self.accepted.append(text)
         for host in re.findall(r"make sure that (\w+) is off", text.partition(commands[0])[0]):
             site.sim.run(site.cluster[host].power_cut())
+        site.ledger.note_choices(site.list_data())
         for command in commands:
             result = self.run(command.replace("NODE", self._choose_node()))
             if not result.is_ok:
@@ -73,6 +75,15 @@ class Operator:
         own = (one for one in self.site.list_findings() if one.get("Service") == service)
         texts = (f"{one['What']}; {one['Do']}" for one in own if one["Severity"] == "critical")
         return any(map(self.follow, texts)) or self.follow(self.site.run(f"why {service}").text)
+
+    def give_up_copy(self) -> bool:
+        """Delete one diverged copy as its finding advises. Return whether a finding has such a command."""
+        commands = _PRUNE.findall("\n".join(self.read_findings("VOLUME_COPY_DIVERGED")))
+        for command in commands[:1]:
+            if not (result := self.run(command)).is_ok:
+                self.refused.append(f"{command}: {result.text}")
+            self.site.sleep(3)
+        return bool(commands)
 
     def regain_quorum(self) -> None:
         message = self.site.run("status").text

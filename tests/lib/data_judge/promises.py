@@ -23,6 +23,7 @@ ONE_SERVER = "a data directory has one database server"
 NOT_OLDER = "an additional replica does not start on an earlier state of the data"
 AS_SENT = "Docker's clients read back what they have sent"
 BEST_COPY = "tasks continue from the usable copy with the most writes"
+AVOIDABLE = "no other command would have lost fewer writes than the printed one"
 CONSENT = "writes are given up only by the user's choice"
 NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
 CLEAN = "a clean shutdown loses nothing"
@@ -110,19 +111,30 @@ class Promises:
         is_chosen = bool(stated) or self.operator.has_chosen(name) or self._is_reported(name)
         if rewind.operation == "failover":  # its snapshot may be from before the first write
             self._check_failover(rewind, stated, is_chosen=is_chosen)
+            self._check_avoidable(rewind, {REPOSITORY})  # the rest of its group may have older backups
         elif name in self.restored:
             is_latest = rewind.kept == self.restored[name]
             self.require(is_latest, PLAN, f"{rewind}, which is not its last backup")
         else:
             self.require(is_chosen, CONSENT, rewind)
-            if is_path(name) and self.operator.has_read("--leave-data"):
-                rewind.better.pop(self.site.leaving, None)  # it cannot move, and the user has given it up
-            tasks = (names for names in self.site.list_services().values() if name in names)
-            if is_chosen and any(is_path(one) for names in tasks for one in names):
-                rewind.better.pop(self.site.drained, None)  # likewise, with the volumes of its task
-            self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
+            given_up = self._list_given_up(name, is_chosen=is_chosen)
+            better = {place: more for place, more in rewind.better.items() if place not in given_up}
+            self.require(not better, BEST_COPY, f"{rewind}; these have more: {better}")
+            self._check_avoidable(rewind, given_up)
             self._check_losses(rewind, stated)
         self.ledger.give_up(name)
+
+    def _list_given_up(self, name: str, *, is_chosen: bool) -> set[str]:
+        """Return the hosts that the user has left although their data cannot move, because it is a path."""
+        hosts = {self.site.leaving} if is_path(name) and self.operator.has_read("--leave-data") else set()
+        tasks = (names for names in self.site.list_services().values() if name in names)
+        if is_chosen and any(is_path(one) for names in tasks for one in names):
+            hosts.add(self.site.drained)  # with the volumes of its task
+        return hosts
+
+    def _check_avoidable(self, rewind: Rewind, exempt: set[str]) -> None:
+        for place, count in rewind.avoidable.items():
+            self.require(place in exempt, AVOIDABLE, f"{rewind}; {count} of them were intact on {place}")
 
     def _is_reported(self, name: str) -> bool:
         """Return whether an advised command has named the volume as one of those that it replaces."""

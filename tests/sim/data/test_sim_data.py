@@ -9,6 +9,7 @@ from swarm_agent.core.control.scheduler import start_order
 from swarm_agent.core.objects.databases import directories
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.data.map import claims
+from swarm_agent.data.operations import former_owners
 from tests.lib.data_judge import judge, promises, stories
 from tests.lib.data_judge.stories import DataStory, Event, write_story
 from tests.lib.sim_volumes import SimStorage
@@ -110,6 +111,21 @@ def test_second_server_is_detected(monkeypatch):
     monkeypatch.setattr(start_order, "is_server", lambda _: False)
     story = DataStory((Event("update"),), client="docker service", server="redis", order="start-first")
     assert promises.ONE_SERVER in judge.judge(story).broken
+
+
+UNUSED_FAILOVER = DataStory((Event("power_cut", ending="unattended", image="pruned"),), failover="auto")
+
+
+@pytest.mark.slow
+def test_advice_after_an_unused_failover_loses_nothing():
+    verdict = judge.judge(UNUSED_FAILOVER)
+    assert not verdict.broken, str(verdict)
+
+
+@pytest.mark.slow
+def test_avoidable_loss_is_detected(monkeypatch):
+    monkeypatch.setattr(former_owners, "find_unsent", lambda *_: None)
+    assert judge.judge(UNUSED_FAILOVER).broken.keys() == {promises.AVOIDABLE}
 
 
 def test_stories_draw_every_condition():

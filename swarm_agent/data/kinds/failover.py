@@ -24,6 +24,7 @@ from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.control import replacements
 from swarm_agent.data.departures import finality
 from swarm_agent.data.engine import handover, operations, planning
 from swarm_agent.data.engine.copies import find_displaced, keep_remains, mark_diverged, protect_copies
@@ -133,6 +134,7 @@ class FailoverKind(OperationKind):
         snapshot = operation.snapshot
         is_complete = writes.is_final(view, volume, snapshot)
         first = volume.diverged_since or volume.results.get(self.name, operation).snapshot
+        volume = replacements.record_failover(view, volume, operation, now)
         if not snapshot:  # it starts empty
             volume = mark_diverged(volume)
         displaced = find_displaced(view, volume, operation, now)

@@ -32,7 +32,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import backups, outside_data
+from swarm_agent.data.backups.control import backups, outside_data, replacements
 from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.departures import finality
 from swarm_agent.data.engine import handover, operations, planning
@@ -248,6 +248,7 @@ class RestoreKind(OperationKind):
     def install(
         self, view: View, volume: ManagedVolume, operation: VolumeOperation, now: int
     ) -> ManagedVolume:
+        volume = replacements.record_restore(view, volume, operation, now)
         volume = _record_gap(replace(mark_diverged(keep_snapshots(volume, now)), lookup=None), operation, now)
         displaced = find_displaced(view, volume, operation, now)
         return handover.hand_over(view, volume, operation.target, now, is_complete=False, displaced=displaced)

@@ -20,7 +20,7 @@ from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Servi
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory, uses_volumes
 from swarm_agent.core.store import Change, Store
-from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.control import replacements
 from swarm_agent.data.engine import lockstep, operations
 from swarm_agent.data.engine.copies import keep_copy, protect_copies
 from swarm_agent.data.engine.handover import switch_copy
@@ -177,7 +177,8 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if volume.operation is None or has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
-        changed = backups.end_history(protect_copies(changed))
+        changed = replacements.record_deletion(store, protect_copies(changed))
+    changed = replacements.record_creation(store, changed, tx.now)
     changed = writes.record(store, standby_pools.reconcile(store, changed), tx.now)
     if changed != volume:
         tx.put(changed)

@@ -12,6 +12,7 @@ from swarm_agent.core.objects.stored.volume_records import DumpLoad, VolumeOpera
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.data.backups.control import backup_results, dump_loads
 from swarm_agent.data.backups.control import health as backup_health
+from swarm_agent.data.kinds.verify import begin as begin_verification
 from swarm_agent.data.map import managed
 from tests.sim.data.backups.test_sim_backups import declare, record_steps
 from tests.sim.data.backups.test_sim_verification import get_health, set_hanging, verify
@@ -171,7 +172,7 @@ async def load_only_where_the_service_may_run(world):
     operation = VolumeOperation(id="1", kind="verify", target="")
 
     def choose(load):
-        begun = verify.begin(store, record, replace(operation, load=load), 1)
+        begun = begin_verification(store, record, replace(operation, load=load), 1)
         return store.nodes.get(begun.verification.target).role
 
     assert (choose(None), choose(DumpLoad(state="expected"))) == ("manager", "worker")

@@ -9,7 +9,7 @@ from swarm_agent.core.objects.stored.volume_records import BackupRepository, Man
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
 from swarm_agent.data.engine import operations
-from swarm_agent.data.engine.handover import switch_copy
+from swarm_agent.data.kinds.switch import switch_copy
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, managed
 from swarm_agent.data.placement.update_volumes import lacks_volume

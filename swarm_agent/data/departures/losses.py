@@ -16,9 +16,9 @@ from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.core.objects.stored.records import Cluster, Node
-from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.store import View
-from swarm_agent.data.failover import writes
+from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import managed
 
 MAX_NODES = 8
@@ -26,30 +26,10 @@ MAX_VOLUMES = 500  # of a node that was removed
 
 
 def estimate(view: View, node: Node, volume: ManagedVolume, operation: VolumeOperation) -> VolumeLoss:
-    """Return the loss of a failover or restore. Until a backup is fetched, the last one counts."""
+    """Return the loss of a failover or restore."""
     target = managed.get_hostname(view, operation.target)
     loss = VolumeLoss(volume=volume.id, method=operation.kind, target=target, until=node.status.since)
-    if operation.kind == "failover":
-        if not operation.snapshot:
-            return replace(loss, method="empty")
-        until = operation.snapshot + operation.loss
-        return replace(loss, saved_at=operation.snapshot, until=until, may_lose_more=operation.may_lose_more)
-    if operation.copy:
-        loss = replace(loss, saved_at=_find_saved_at(volume, operation.copy))
-    elif backup := operation.restored or volume.last_backup:
-        loss = replace(loss, backup=backup.id, saved_at=backup.at)
-    # The writers may have ended long before the node went down, as on a broken owner.
-    end = operation.written_until if operation.finished_at else writes.find_end(view, [volume])
-    return replace(loss, until=min(loss.until, max(end, loss.saved_at))) if end else loss
-
-
-def _find_saved_at(volume: ManagedVolume, copy: KeptCopy) -> int:
-    """Return the time of a copy's data, or 0. Only a move's source was current when it was set aside."""
-    is_source = (copy.name, copy.reason) == (volume.id, "moved")
-    move = volume.results.get("move")
-    if is_source and move and not move.error and move.started_at <= copy.at <= move.finished_at:
-        return copy.at
-    return copy.snapshot
+    return get_kind(volume, operation).complete_loss(view, volume, operation, loss)
 
 
 def list_recovered(view: View, node: Node) -> list[VolumeLoss]:

@@ -17,8 +17,7 @@ from swarm_agent.core.objects.spec.defaults import is_replicated
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import replacements
-from swarm_agent.data.engine.copies import keep_copy, keep_snapshots, mark_diverged
+from swarm_agent.data.engine.copies import keep_copy
 from swarm_agent.data.engine.holds import WRITE_GROUP
 from swarm_agent.data.failover import owners, writes
 from swarm_agent.data.map import claims, data_map, managed
@@ -92,15 +91,6 @@ def _list_next_standbys(
             VolumeStandby(node_id=volume.owner, snapshot=own, epoch=epoch, attempted_at=replicated_at)
         )
     return tuple(standbys)
-
-
-def switch_copy(view: View, volume: ManagedVolume, node_id: str, now: int) -> ManagedVolume:
-    """Make the copy on a node the current one, without an operation. No other is known to be part of it."""
-    volume = replacements.record_switch(view, volume, node_id, now)
-    volume = hand_over(view, mark_diverged(keep_snapshots(volume, now)), node_id, now, is_complete=False)
-    # it is adopted again, at once, if the labels ask for it
-    results = {kind: result for kind, result in volume.results.items() if kind != "adopt"}
-    return replace(volume, replicated=False, results=results)
 
 
 def update_claims(

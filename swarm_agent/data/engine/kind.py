@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import View
@@ -202,6 +203,12 @@ class OperationKind:
     def finish(self, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
         """Remove the operation from the record, and store its result."""
         return operations.store_result(volume, operation, now)
+
+    def complete_loss(
+        self, view: View, volume: ManagedVolume, operation: VolumeOperation, loss: VolumeLoss
+    ) -> VolumeLoss:
+        """Add what the data continues from, if the operation replaces that of a lost owner."""
+        return loss
 
     def has_interrupted(self, volume: ManagedVolume, result: VolumeOperation) -> bool:
         """Return whether a failed attempt has stopped a service, so that the next one has to wait longer."""

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.core.store import View
@@ -164,6 +165,14 @@ class FailoverKind(OperationKind):
             for standby in volume.standbys
         )
         return replace(volume, standbys=tuple(standbys)), operation
+
+    def complete_loss(
+        self, view: View, volume: ManagedVolume, operation: VolumeOperation, loss: VolumeLoss
+    ) -> VolumeLoss:
+        if not operation.snapshot:
+            return replace(loss, method="empty")
+        until = operation.snapshot + operation.loss
+        return replace(loss, saved_at=operation.snapshot, until=until, may_lose_more=operation.may_lose_more)
 
     def has_interrupted(self, volume: ManagedVolume, result: VolumeOperation) -> bool:
         return False  # the service was down before

@@ -21,6 +21,7 @@ from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.stored.host_name_records import limit_host_names
+from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import (
     BackupRepository,
@@ -258,6 +259,18 @@ class RestoreKind(OperationKind):
     ) -> Member:
         return keep_remains(view, volume, operation, now, is_owners_data=False), operation
 
+    def complete_loss(
+        self, view: View, volume: ManagedVolume, operation: VolumeOperation, loss: VolumeLoss
+    ) -> VolumeLoss:
+        """Until a backup is fetched, the last one counts."""
+        if operation.copy:
+            loss = replace(loss, saved_at=_find_saved_at(volume, operation.copy))
+        elif backup := operation.restored or volume.last_backup:
+            loss = replace(loss, backup=backup.id, saved_at=backup.at)
+        # The writers may have ended long before the node went down, as on a broken owner.
+        end = operation.written_until if operation.finished_at else writes.find_end(view, [volume])
+        return replace(loss, until=min(loss.until, max(end, loss.saved_at))) if end else loss
+
     def update_related(
         self, tx: Transaction, old: ManagedVolume, new: ManagedVolume, operation: VolumeOperation
     ) -> None:
@@ -297,3 +310,12 @@ def _record_gap(volume: ManagedVolume, operation: VolumeOperation, now: int) -> 
         return volume
     earlier = (gap for gap in volume.gaps if gap[1] < saved_at)
     return replace(volume, gaps=(*earlier, (saved_at, now))[-MAX_GAPS:])
+
+
+def _find_saved_at(volume: ManagedVolume, copy: KeptCopy) -> int:
+    """Return the time of a copy's data, or 0. Only a move's source was current when it was set aside."""
+    is_source = (copy.name, copy.reason) == (volume.id, "moved")
+    move = volume.results.get("move")
+    if is_source and move and not move.error and move.started_at <= copy.at <= move.finished_at:
+        return copy.at
+    return copy.snapshot

@@ -23,12 +23,12 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.data.backups.control import replacements
 from swarm_agent.data.engine import lockstep, operations
 from swarm_agent.data.engine.copies import keep_copy, protect_copies
-from swarm_agent.data.engine.handover import switch_copy
 from swarm_agent.data.engine.holds import WRITE_GROUP, replace_tasks
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.failover import leasing, owners, standby_pools, writes
 from swarm_agent.data.kinds import replicate, undo, verify
 from swarm_agent.data.kinds.move import has_moved
+from swarm_agent.data.kinds.switch import switch_copy
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data
 from swarm_agent.data.policy.starts import VolumePolicyPass

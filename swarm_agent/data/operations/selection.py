@@ -19,9 +19,9 @@ from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine.copies import keep_snapshots, mark_diverged
-from swarm_agent.data.engine.handover import switch_copy
 from swarm_agent.data.failover import owners
 from swarm_agent.data.kinds.lookup import dismiss_backups
+from swarm_agent.data.kinds.switch import switch_copy
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
 from swarm_agent.data.placement.host_paths import build_filter, replace_filter
 

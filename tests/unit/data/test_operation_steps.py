@@ -15,8 +15,8 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.engine import operations
-from swarm_agent.data.engine.handover import switch_copy
 from swarm_agent.data.kinds import table
+from swarm_agent.data.kinds.switch import switch_copy
 from swarm_agent.data.kinds.undo import UNDO
 from swarm_agent.data.leader.recovery import reset_restored
 from swarm_agent.data.leader.volume_steps import list_steps

@@ -335,9 +335,9 @@ def test_standby_is_not_promoted_after_a_failed_removal():
 def discard_snapshots(patch):
     for module in (
         "engine.copies",
-        "engine.handover",
         "kinds.remove",
         "kinds.restore",
+        "kinds.switch",
         "operations.selection",
     ):
         patch.setattr(f"swarm_agent.data.{module}.keep_snapshots", lambda volume, *_: volume)

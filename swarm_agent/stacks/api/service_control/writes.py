@@ -166,8 +166,17 @@ class _ControlDraft:
         else:
             template = service.spec.task_template
             forced = replace(template, force_update=(template.force_update or 0) + 1)
-            self.view.put(self._update(service, replace(service.spec, task_template=forced)))
+            changed = self._update(service, replace(service.spec, task_template=forced))
+            self.view.put(changed)
+            self._inherit_run(service, changed)
             self._note(service, "restart")
+
+    def _inherit_run(self, service: Service, changed: Service) -> None:
+        """Let the restart of a release that has run go ahead without the jobs that a new one waits for."""
+        revision = self.view.revisions.get(changed.revision_id)
+        is_held = dependencies.is_held(self.view, changed, changed.revision_id)
+        if revision and is_held and not dependencies.is_held(self._store, service, service.revision_id):
+            self.view.put(replace(revision, has_run=True))
 
     def _scale(self, service: Service, count: int) -> None:
         if not defaults.is_replicated(service.spec):

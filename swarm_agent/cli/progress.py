@@ -201,6 +201,8 @@ def summarize(service: Json) -> tuple[str, int, int]:
     if not job:
         if state == "converged" and service["Wanted"] and not service["Running"]:  # all its tasks completed
             return "completed", service["Wanted"], service["Wanted"]
+        if state == "converged" and service.get("Awaited") and service["Running"]:
+            return "running", service["Wanted"] - service["Running"], service["Wanted"]
         return state, service["Running"], service["Wanted"]
     words = {"converged": "scheduled" if job["Scheduled"] else "completed"}
     words["starting"] = "running" if service["Running"] else "starting"

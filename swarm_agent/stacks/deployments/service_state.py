@@ -145,7 +145,7 @@ def summarize_service(service: Service, state: ServiceState, now: int) -> Servic
     elif good < total:
         word = "starting" if _is_starting(state, now) else "degraded" if good else "down"
     elif state.running:
-        word = "healthy"
+        word = "running" if service.awaited else "healthy"
     else:
         word = "stopped" if not total else "completed" if completed >= total else "idle"
     return ServiceSummary(word, state.running + completed, total)

@@ -208,8 +208,11 @@ def _configure_output() -> None:
 
 def main(argv: list[str] | None = None) -> None:
     _configure_output()
-    with guard_terminal():
-        _run(sys.argv[1:] if argv is None else argv)
+    try:
+        with guard_terminal():
+            _run(sys.argv[1:] if argv is None else argv)
+    except KeyboardInterrupt:  # also a second one, during the report of the first
+        sys.exit(128 + signal.SIGINT)
 
 
 def _run(words: list[str]) -> None:
@@ -229,8 +232,6 @@ def _run(words: list[str]) -> None:
             sys.stderr.writelines(f"{note}\n" for note in list_notes(err, arguments, path))
         print(f"swarmctl: {err}", file=sys.stderr, flush=True)  # scripts read the last line
         sys.exit(err.code)
-    except KeyboardInterrupt:
-        sys.exit(128 + signal.SIGINT)
     except BrokenPipeError:  # as in: swarmctl logs web | head
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else Python complains when it ends
         sys.exit(128 + signal.SIGPIPE)

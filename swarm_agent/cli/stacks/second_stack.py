@@ -43,14 +43,12 @@ def confirm_second_stack(
         )
     else:
         kind, advice = "profile", f"To include it in stack {first}, write --profile {name}"
-    print_warning(
-        f"{name} is a {kind}, but the argument names a stack. This makes a second stack, {name}, with new "
-        f"volumes. {advice}"
-    )
+    mistake = f"{name} is a {kind}, but the argument names a stack"
+    if arguments.only and arguments.verb == "deploy":
+        raise Failed(f"nothing was changed: {mistake}, because --only takes one service. {advice}")
+    print_warning(f"{mistake}. This makes a second stack, {name}, with new volumes. {advice}")
     if arguments.verb != "deploy":
         return
-    if arguments.only:
-        raise Failed("nothing was changed: --only takes one service, and may be repeated")
     asks = sys.stdin.isatty() and sys.stderr.isatty()
     if not (arguments.yes or (asks and confirm(f"create the stack {name}? [y/N] "))):
         raise Failed(f"nothing was changed. To create the stack {name}, pass --yes")

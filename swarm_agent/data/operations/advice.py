@@ -85,15 +85,18 @@ def _list_smaller_losses(view: View, volume: ManagedVolume, standby: VolumeStand
     """Return the remedy that loses less than a failover to this standby, if there is one."""
     if copy := former_owners.find_newer(view, volume, standby.snapshot):
         return [_format_former(view, volume, copy)]
-    if not writes.estimate_loss(view, volume, standby, now):
-        return []
-    unit = managed.list_unit(view, volume)
-    if all(_has_later_backup(view, one, standby.snapshot) for one in unit):
+    if _is_overtaken(view, volume, standby):
         return [f"to continue from the last backup, which is newer, {format_backup_restore(view, volume)}"]
-    if _can_move(view, volume, standby) and not any(one.lost_at for one in unit):
+    if _can_move(view, volume, standby) and writes.estimate_loss(view, volume, standby, now):
         command = f"swarmctl volume move {volume.id} {name_node(view, standby.node_id)}"
         return [f"to keep all writes, run {command}"]
     return []
+
+
+def _is_overtaken(view: View, volume: ManagedVolume, standby: VolumeStandby) -> bool:
+    """Return whether the backups of a lost group may have writes that a standby lacks, and lack none."""
+    is_later = all(_has_later_backup(view, one, standby.snapshot) for one in managed.list_unit(view, volume))
+    return is_later and writes.estimate_loss(view, volume, standby, 0) > 0
 
 
 def _has_later_backup(view: View, volume: ManagedVolume, snapshot: int) -> bool:
@@ -108,7 +111,8 @@ def _can_move(view: View, volume: ManagedVolume, standby: VolumeStandby) -> bool
     """Return whether a broken owner has sent a snapshot despite its fault, and no move has failed since."""
     node, last = view.nodes.get(standby.node_id), volume.results.get("move")
     has_failed = standby.error or (last and last.error and last.finished_at > volume.broken_at)
-    if has_failed or not 0 < volume.broken_at < standby.snapshot:
+    is_lost = any(one.lost_at for one in managed.list_unit(view, volume))
+    if has_failed or is_lost or not 0 < volume.broken_at < standby.snapshot:
         return False
     return owners.can_send(view, volume) and node is not None and _can_take(view, volume, node)
 
@@ -300,7 +304,8 @@ def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
     """Name the copies of a lost volume that may be newer than its backup, with their commands; "" if none."""
     if not volume.epoch or not managed.is_lost(view, volume):
         return ""
-    if standbys := standby_ranking.rank_standbys(view, volume):
+    standbys = standby_ranking.rank_standbys(view, volume)
+    if standbys and not _is_overtaken(view, volume, standbys[0]):
         places = [standbys[0].node_id]
         since = f" with the snapshot of {_format_time(standbys[0].snapshot)}"
         former = former_owners.find_newer(view, volume, standbys[0].snapshot)

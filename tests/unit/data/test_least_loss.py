@@ -192,6 +192,7 @@ def test_newer_backup_precedes_a_failover(backup, fields, first):
     )
     commands = list_commands(advice.format_recovery(world.store, volume))
     assert commands[0].split()[0] == first
+    assert bool(advice.describe_newer_copy(world.store, volume)) == (first == "failover")
     assert all(one.endswith("--force") for one in commands if one.startswith("restore"))
 
 

@@ -34,7 +34,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.objects.volumes import is_directory, is_shared, uses_volumes
 from swarm_agent.core.store import Store, View
-from swarm_agent.data.backups.control import backup_results, backups, coverage, migrations, verification
+from swarm_agent.data.backups.control import backup_order, backup_results, coverage, migrations, verification
 from swarm_agent.data.backups.control import health as backup_health
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.backups.restore.restores import judge_outcome
@@ -399,15 +399,13 @@ def show_health(health: BackupHealth, policy: BackupPolicy | None = None) -> Bac
 
 
 def _show_backup_policy(store: Store, name: str) -> BackupPolicyView | None:
-    if (found := managed.find_backup_writer(store, name)) is None:
+    if (policy := managed.find_backup(store, name)) is None:
         return None
-    (user, policy), volume = found, store.volumes.get(name)
-    had_store = bool(volume and volume.last_backup and volume.last_backup.instant)
     return BackupPolicyView(
         repository=locate_repository(policy.repository, name),
         consistency=policy.consistency,
         schedule=policy.schedule,
-        database=had_store or backups.is_database(user.service, user.mounts[name], policy) or msgspec.UNSET,
+        database=backup_order.has_database(store, name) or msgspec.UNSET,
     )
 
 

@@ -16,7 +16,7 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import is_shared
 from swarm_agent.core.store import rehearsal
-from swarm_agent.data.backups.control import backup_first, backups, first_backups, verification
+from swarm_agent.data.backups.control import backup_first, backup_order, backups, first_backups, verification
 from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.restore import lookups, new_volumes
 from swarm_agent.data.engine import operations
@@ -216,7 +216,9 @@ class VolumePolicyPass:
         elif (is_first := self._is_first_backup_due(backup)) or self._is_due(
             backup_schedule.find_scheduled_time(backup, volume.backup_due)
         ):
-            if self._can_back_up(backup):
+            if backup_order.must_wait(tx.view, volume, backup, tx.now):
+                self._is_due(tx.now + RETRY)
+            elif self._can_back_up(backup):
                 for member in list_backed_up(tx.view, self._name):
                     awaits = member.awaits_first_backup and not is_first
                     tx.put(replace(member, backup_due=tx.now, awaits_first_backup=awaits))

@@ -305,3 +305,19 @@ def test_job_runs_again_and_is_abandoned(tmp_path):
             assert await bed.ci(f"/swarm-agent/services/web/{verb}") == ""
 
     with_bed(tmp_path, story)
+
+
+@pytest.mark.parametrize("services", [("web",), ("migrate", "web")])
+def test_force_interrupts_only_the_work_of_the_named_services(tmp_path, services):
+    async def story(bed):
+        bed.clients.add_releaser(*services)
+        await bed.admin("/services/create", build())
+        labels = {"swarm-agent.depends-on": "web:started", "swarm-agent.interruptible": "false"}
+        once = {"RestartPolicy": {"Condition": "none"}}
+        id_ = (await bed.admin("/services/create", build("team/m:1", labels, once, "migrate")))["ID"]
+        body = {"Action": "stop", "Services": ["web"], "Force": True}
+        status, _ = await bed.clients.call("ci", "POST", "/swarm-agent/services/control", body)
+        is_interrupted = bed.home.backend.store.services.get(id_).interrupted_at > 0
+        assert (status, is_interrupted) == ((200, True) if "migrate" in services else (403, False))
+
+    with_bed(tmp_path, story)

@@ -7,13 +7,14 @@ Every command passes here, also in a dry run. For each service or node that it c
    depends. It also applies to replacing an upgrade of data, whose result the next image may not open.
 3. A forced command ends the protection of the present tasks instead. It does so also for the work that an
    earlier change of its services waits for, so that a waiting deployment can be repeated with force.
+4. A deployer of named services can force only the work of those.
 
 Removing a one-off task or a job that is connected to nothing is itself the request to end it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -34,7 +35,7 @@ from swarm_agent.core.objects.commands import (
     RollBackStack,
     RunJob,
 )
-from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.errors import FailedPrecondition, PermissionDenied
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
@@ -52,10 +53,11 @@ class Interruption(NamedTuple):
 
 
 class InterruptionGuard:
-    """Lives for one command."""
+    """Lives for one command. ``services``: the names to which its client is limited, if any."""
 
-    def __init__(self, command: object, *, is_forced: bool) -> None:
+    def __init__(self, command: object, *, is_forced: bool, services: Collection[str] = ()) -> None:
         self._command = command
+        self._services = services
         command = command.command if isinstance(command, DryRun | Preview) else command
         self._is_forced = is_forced or (isinstance(command, ControlServices | RunJob) and command.force)
         # The verdict on a deployment has waited for every upgrade but the one that has failed.
@@ -65,10 +67,15 @@ class InterruptionGuard:
     def admit(
         self, view: View, holds: Sequence[TaskHold], groups: tuple[Group, ...], now: int
     ) -> tuple[Group, ...]:
-        """Return the groups to propose. Raises FailedPrecondition."""
+        """Return the groups to propose. Raises FailedPrecondition or PermissionDenied."""
         admitted, self._warnings = [], []
         for group in groups:
             every = list(_list_interruptions(view, holds, group, now))
+            if self._is_forced and not all(self._may_force(one.work) for one in every):
+                raise PermissionDenied(
+                    "forcing this change would interrupt the work of a service that this identity does not "
+                    "have: wait until that has ended, or ask an admin"
+                )
             found = [one for one in every if not self._forces(one.work)]
             if refused := next((one for one in found if not one.can_wait), None):
                 raise FailedPrecondition(_format_refusal(view, refused)).with_cause(Cause.WORK_IN_PROGRESS)
@@ -82,8 +89,12 @@ class InterruptionGuard:
     def list_releases(self, view: View, holds: Sequence[TaskHold], now: int) -> tuple[Group, ...]:
         """Return the writes with which a forced command ends the waits of earlier changes."""
         services = _list_declared(view, self._command) if self._is_forced else ()
-        found = [one for service in services for one in protection.list_awaited(view, holds, service, now)]
+        awaited = (one for service in services for one in protection.list_awaited(view, holds, service, now))
+        found = list(filter(self._may_force, awaited))
         return (_end_protection(view, Group("interruptions", ()), found, now),) if found else ()
+
+    def _may_force(self, work: ProtectedWork) -> bool:
+        return not self._services or work.task.service_name in self._services
 
     def _forces(self, work: ProtectedWork) -> bool:
         return self._is_forced or (self._ends_upgrades and work.is_upgrade)

@@ -95,7 +95,8 @@ class ActingLeader:
         self, handler: Callable[[Leader, C], Awaitable[Response]], command: C, *, force: bool = False
     ) -> Response:
         """``force``: the command may interrupt protected work."""
-        self._interruptions = InterruptionGuard(command, is_forced=force)
+        services = () if self._deployer is None else self._deployer.services
+        self._interruptions = InterruptionGuard(command, is_forced=force, services=services)
         response = await handler(cast("Leader", self), command)
         if force:
             await self._end_waits()

@@ -39,7 +39,7 @@ def waits(p: Transaction, service: Service, task: Task) -> str:
 def unmet(view: View, service: Service, revision_id: str = "") -> str:
     """The first condition that a revision, by default the current one, waits for, as a message; "" if none."""
     for wanted in options(service.spec.labels).depends_on:
-        why = _unmet(view, service, wanted)
+        why = _unmet(view, service, wanted, revision_id)
         if why and (wanted.condition != "completed" or _is_gated(view, service, revision_id)):
             return why
     return ""
@@ -52,11 +52,11 @@ def awaits_missing(view: View, service: Service) -> bool:
     return unmet(view, service) in (_unmet(view, service, one) for one in missing)
 
 
-def _unmet(view: View, service: Service, wanted: Dependency) -> str:
+def _unmet(view: View, service: Service, wanted: Dependency, revision_id: str = "") -> str:
     other = named_service(view, service, wanted.service)
     if other is None:
         return f"waits for service {wanted.service}, which does not exist"
-    tasks = view.tasks.by("service", other.id)
+    tasks = list(view.tasks.by("service", other.id))
     if other.stopped_at and (wanted.condition != "completed" or not completed(view, other)):
         return f"waits for service {other.spec.name}, which is stopped"
     if wanted.condition == "completed":
@@ -68,7 +68,21 @@ def _unmet(view: View, service: Service, wanted: Dependency) -> str:
     begun = (TaskState.RUNNING, TaskState.COMPLETE)
     current = (t for t in tasks if t.revision_id == other.revision_id)
     met = any(t.status.state in begun or is_starting_with_process(view, t) for t in current)
+    met = met or (any(t.ready for t in tasks) and is_established(view, service, revision_id))
     return "" if met else f"waits for service {other.spec.name} to be started"
+
+
+def is_updating(service: Service) -> bool:
+    status = service.update_status
+    return status is not None and status.state in ("updating", "rollback_started")
+
+
+def is_established(view: View, service: Service, revision_id: str) -> bool:
+    """Return whether a new task only repeats what has run before, as after a crash.
+
+    Such a task must not wait for the update of a dependency, which protected work can delay for hours.
+    """
+    return not (is_updating(service) or _is_gated(view, service, revision_id))
 
 
 def completed(view: View, service: Service) -> bool:

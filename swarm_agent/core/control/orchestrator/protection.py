@@ -80,7 +80,7 @@ def list_awaited(
         is_current = up_to_date(view, work.task) if job is None else work.task.iteration == job.iteration
         if not (is_current or work.is_presumed):
             yield work
-    if status is not None and _is_updating(service):
+    if status is not None and dependencies.is_updating(service):
         found = list_dependent_work(view, holds, service, now)
         yield from (work for work in found if work.task.created_at < status.started_at)
 
@@ -116,11 +116,15 @@ def describe_start_delay(tx: Transaction, service: Service, task: Task) -> str:
     chosen = options(service.spec.labels)
     if not chosen.depends_on or chosen.interruptible or not is_enabled(tx.view):
         return ""
-    if chosen.pre_start is None and not _runs_once(tx.view, service):
+    if not _runs_once(tx.view, service) and (
+        chosen.pre_start is None or dependencies.is_established(tx.view, service, task.revision_id)
+    ):
         return ""
     for other in filter(None, (named_service(tx.view, service, one.service) for one in chosen.depends_on)):
         tasks = tx.view.tasks.by("service", other.id)
-        if _is_updating(other) and any(one.ready and not up_to_date(tx.view, one) for one in tasks):
+        if dependencies.is_updating(other) and any(
+            one.ready and not up_to_date(tx.view, one) for one in tasks
+        ):
             tx.wake_by(Key(KeyKind.SLOT, service.id, task.slot_key), tx.now + POLL)
             return f"waits for the update of service {other.spec.name}"
     return ""
@@ -158,11 +162,6 @@ def describe_wait(view: View, work: ProtectedWork) -> str:
 def is_enabled(view: View) -> bool:
     """Return whether work is protected. Below the current level, nobody could force a change."""
     return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
-
-
-def _is_updating(service: Service) -> bool:
-    status = service.update_status
-    return status is not None and status.state in ("updating", "rollback_started")
 
 
 def _runs_once(view: View, service: Service) -> bool:

@@ -217,6 +217,22 @@ def test_waiting_task_shows_the_dependency_that_is_unmet_now(cluster, first, sec
     assert cluster.running(web)
 
 
+@pytest.mark.parametrize(
+    ("condition", "more"), [("started", {}), ("healthy", {"swarm-agent.pre-start": "migrate"})]
+)
+def test_failed_task_is_replaced_while_the_update_of_its_dependency_waits(cluster, condition, more):
+    needs = {"swarm-agent.depends-on": f"db:{condition}"}
+    db = deploy(cluster, a_spec(name="db"))
+    web = deploy(cluster, a_spec(labels=needs | more))
+    deploy(cluster, a_spec(name="job", labels=needs, mode=ServiceMode(replicated_job=ReplicatedJob())))
+    cluster.update(db, a_spec(1, "db:2", name="db"))
+    cluster.advance(1)
+    cluster.fail(*cluster.running(web))
+    cluster.advance(60)
+    assert "db:2" not in count_images(cluster, db)
+    assert cluster.running(web), list_reasons(cluster, web)
+
+
 @pytest.mark.parametrize("is_complete", [True, False])
 @pytest.mark.parametrize("condition", ["completed", "started", "healthy"])
 def test_stopped_dependency_counts_only_if_its_completion_is_awaited_and_done(

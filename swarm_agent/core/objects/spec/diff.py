@@ -17,6 +17,7 @@ _NAMED = (
     "ConfigName",
     "TargetPort",
 )  # fields that identify the items of a list
+_ZERO_IS_NO_DEFAULT = (".Replicas", ".Parallelism", ".StopGracePeriod", ".RestartPolicy.Delay")
 
 
 class FieldChange(msgspec.Struct, frozen=True, rename="pascal"):
@@ -54,7 +55,8 @@ def _plain(spec: ServiceSpec | None) -> Any:
 
 
 def _differences(path: str, before: Any, after: Any) -> Iterator[FieldChange]:
-    before, after = _empty(before), _empty(after)
+    if not (path.endswith(_ZERO_IS_NO_DEFAULT) and (before or after)):
+        before, after = _empty(before), _empty(after)
     if before == after:
         return
     if isinstance(before, dict | None) and isinstance(after, dict | None):

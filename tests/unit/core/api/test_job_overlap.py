@@ -69,7 +69,8 @@ def test_replaced_run_is_named_in_a_warning(tmp_path, labels):
         (warning,) = started["Warnings"]
         assert warning.startswith("this stops the active run of job migrate (started at ")
         assert first[:12] in warning
-        assert get_running(home) != first
+        home.backend.settle()
+        assert first not in (task.id for task in home.backend.store.tasks.all() if at_work(task))
 
     play(tmp_path, scenario)
 

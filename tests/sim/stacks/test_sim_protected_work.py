@@ -99,10 +99,11 @@ def test_forced_deployment_replaces_a_hung_migration(project, form):
     first = begin(project, form, "hung:1")
     project.write(declare("slow:2", form))
     assert project.run(f"{DEPLOY} --timeout 5").code == 4
-    project.succeed("stack plan --resolve-image never --force")
+    task = first.rpartition(".")[2][:12]
+    assert task in project.succeed("stack plan --resolve-image never --force").err
     project.sleep(3)
     assert is_running(project, first)
-    project.succeed(f"{DEPLOY} --force")
+    assert task in project.succeed(f"{DEPLOY} --force").err
     assert not is_running(project, first)
     assert project.list_containers("web")
 

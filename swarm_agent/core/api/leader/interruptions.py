@@ -56,13 +56,14 @@ class InterruptionGuard:
     """Lives for one command. ``services``: the names to which its client is limited, if any."""
 
     def __init__(self, command: object, *, is_forced: bool, services: Collection[str] = ()) -> None:
-        self._command = command
         self._services = services
-        command = command.command if isinstance(command, DryRun | Preview) else command
+        self._is_dry_run = isinstance(command, DryRun) or getattr(command, "dry_run", False)
+        self._command = command = command.command if isinstance(command, DryRun | Preview) else command
         self._is_forced = is_forced or (isinstance(command, ControlServices | RunJob) and command.force)
         # The verdict on a deployment has waited for every upgrade but the one that has failed.
         self._ends_upgrades = isinstance(command, FinishDeployment)
         self._warnings: list[str] = []
+        self._interrupted: dict[str, str] = {}  # a warning for each service
 
     def admit(
         self, view: View, holds: Sequence[TaskHold], groups: tuple[Group, ...], now: int
@@ -81,9 +82,9 @@ class InterruptionGuard:
                 raise FailedPrecondition(_format_refusal(view, refused)).with_cause(Cause.WORK_IN_PROGRESS)
             by_service = {one.work.task.service_id: one for one in found}
             self._warnings += (protection.describe_wait(view, one.work) for one in by_service.values())
-            admitted.append(
-                _end_protection(view, group, [one.work for one in every if self._forces(one.work)], now)
-            )
+            forced = [one.work for one in every if self._forces(one.work)]
+            self._note_interrupted(view, forced)
+            admitted.append(_end_protection(view, group, forced, now))
         return tuple(admitted)
 
     def list_releases(self, view: View, holds: Sequence[TaskHold], now: int) -> tuple[Group, ...]:
@@ -91,7 +92,15 @@ class InterruptionGuard:
         services = _list_declared(view, self._command) if self._is_forced else ()
         awaited = (one for service in services for one in protection.list_awaited(view, holds, service, now))
         found = list(filter(self._may_force, awaited))
-        return (_end_protection(view, Group("interruptions", ()), found, now),) if found else ()
+        self._note_interrupted(view, found)
+        if self._is_dry_run or not found:
+            return ()
+        return (_end_protection(view, Group("interruptions", ()), found, now),)
+
+    def _note_interrupted(self, view: View, found: list[ProtectedWork]) -> None:
+        for work in found if self._is_forced else ():
+            text = f"{protection.describe_work(view, work)}, and the forced change interrupts it"
+            self._interrupted.setdefault(work.task.service_id, text)
 
     def _may_force(self, work: ProtectedWork) -> bool:
         return not self._services or work.task.service_name in self._services
@@ -100,8 +109,8 @@ class InterruptionGuard:
         return self._is_forced or (self._ends_upgrades and work.is_upgrade)
 
     def add_warnings(self, response: Response) -> Response:
-        """Return the response with the work for which the command's latest writes wait."""
-        return add_warnings(response, self._warnings)
+        """Return the response with the work that the command's latest writes wait for or interrupt."""
+        return add_warnings(response, [*self._warnings, *self._interrupted.values()])
 
 
 def add_warnings(response: Response, warnings: Sequence[str]) -> Response:
@@ -115,11 +124,11 @@ def add_warnings(response: Response, warnings: Sequence[str]) -> Response:
 
 def _list_declared(view: View, command: object) -> Iterable[Service]:
     """Return the services for whose declared state the command's client waits."""
-    if isinstance(command, ApplyStack | RollBackStack) and not command.dry_run:
+    if isinstance(command, ApplyStack | RollBackStack):
         only = command.only if isinstance(command, ApplyStack) else ()
         names = {*only, *(f"{command.name}_{name}" for name in only)}
         return [one for one in list_services(view, command.name) if not only or one.spec.name in names]
-    if isinstance(command, RecoverService) and not command.dry_run:
+    if isinstance(command, RecoverService):
         return filter(None, [view.services.get(command.service)])
     return ()
 

@@ -138,7 +138,8 @@ def test_newest_data_is_offered_first(world, labels, copies, commands):
         (SHOP, {}, True),
         (SHOP, {"copies": (keep("n2", "b", at=4), keep("n3", "", "partial"))}, True),
         (SHOP, {"copies": (keep("n2", "b", at=6),)}, False),
-        (SHOP, {"snapshots": {"n2": 4}}, False),
+        (SHOP, {"snapshots": {"n2": 4}}, True),
+        (SHOP, {"snapshots": {"n2": 6}}, False),
         ({}, {"snapshots": {"n2": 6}}, True),
     ],
 )

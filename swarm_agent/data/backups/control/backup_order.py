@@ -56,7 +56,7 @@ def _list_stack_volumes(view: View, name: str) -> Iterator[ManagedVolume]:
 
 def _is_awaited(view: View, database: ManagedVolume, due: int, now: int, *, is_first: bool) -> bool:
     """``due``: when the files became due. ``is_first``: for their first backup."""
-    if database.lost_at or (database.last_backup and database.last_backup.at >= due):
+    if database.lost_at or (database.own_backup and database.own_backup.at >= due):
         return False
     if database.operation and "backup" in database.operation.steps:
         return database.operation.started_at < due + WAIT
@@ -64,6 +64,6 @@ def _is_awaited(view: View, database: ManagedVolume, due: int, now: int, *, is_f
     if policy is None or not policy.schedule or schedule.is_suspended(view, database.id, policy):
         return False
     if is_first:
-        return database.last_backup is None and first_backups.is_planned(database, policy)
+        return database.own_backup is None and first_backups.is_planned(database, policy)
     is_retried = database.backup_due >= due and schedule.find_retry_time(database, policy, now) > 0
     return is_retried or schedule.find_scheduled_time(policy, database.backup_due) <= due

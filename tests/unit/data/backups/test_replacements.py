@@ -9,6 +9,7 @@ from swarm_agent.core.objects.stored.volume_records import DumpLoad, VolumeBacku
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.data.backups.control import (
     backup_first,
+    backup_order,
     backup_results,
     backups,
     first_backups,
@@ -112,6 +113,11 @@ def test_backup_of_other_data_does_not_count_for_a_migration(world):
     world.place("db", "a", "n1", BACKUP)
     switch(world, results=result("backup", started_at=LAST.at))
     assert backup_first._judge_volume(world.store, "a", OLDER.at, OLDER.at).due == "a"
+
+
+def test_first_backup_of_files_waits_for_that_of_a_replaced_database(world):
+    world.place("db", "a", "n1", BACKUP | DAILY)
+    assert backup_order._is_awaited(world.store, switch(world), NOW, NOW, is_first=True)
 
 
 def test_verification_of_other_data_neither_counts_nor_postpones_the_next(world):

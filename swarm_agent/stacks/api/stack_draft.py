@@ -514,7 +514,9 @@ class StackDraft:
             self.view.put(service)
         if not restored.held and dependencies.is_held(self.view, service, revision.id):
             # It ran before, though its tasks or the revision itself may have been deleted since.
-            revision = msgspec.structs.replace(self.view.revisions.get(revision.id) or revision, has_run=True)
+            kept = self.view.revisions.get(revision.id) or revision
+            service, revision = dependencies.waive_jobs(service, kept)
+            self.view.put(service)
             self.view.put(revision)
         self.services[-1] = service, revision
 

@@ -15,7 +15,7 @@ from swarm_agent.core.control.admission import held, must_be_free, must_not_be_t
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
 from swarm_agent.core.control.orchestrator import jobs
-from swarm_agent.core.control.orchestrator.dependencies import cycle
+from swarm_agent.core.control.orchestrator.dependencies import cycle, record_return
 from swarm_agent.core.control.orchestrator.update import going, is_unfinished
 from swarm_agent.core.control.references import dealt_with, must_be_kept, resolve_contents
 from swarm_agent.core.control.replica_count import check_scalable, keep_live_count
@@ -137,6 +137,7 @@ def updated(
         awaited=now.awaited and defaults.restart(template) == defaults.restart(now.spec.task_template),
     )
     changed = private_ports.remember_addresses(now, changed)
+    changed = record_return(view, now, changed, revision, backend.now())
     changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
     if _runs_again(now, spec) and not _changes_only_protection(now, changed):
         changed = jobs.again(changed, backend.now())

@@ -1,7 +1,8 @@
 """Dependencies: what a service waits for before its tasks are started (label ``swarm-agent.depends-on``).
 
-``healthy`` and ``started`` apply to every task. ``completed`` applies only to revisions that have never run,
-and to every run of a job. While it holds a revision back, the service is reconciled with the one that serves.
+``healthy`` and ``started`` apply to every task. ``completed`` applies to a revision until it has run, again
+if an update returns to it later, and to every run of a job. While it holds a revision back, the service is
+reconciled with the one that serves.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from swarm_agent.core.control.orchestrator.restart import ended_at, restart
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.control.tasks import at_work, is_fenced, is_starting_with_process, live
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.declarations import Dependency
@@ -159,14 +161,37 @@ def _is_gated(view: View, service: Service, revision_id: str = "") -> bool:
     if defaults.is_job(service.spec):
         return True
     revisions = _list_equivalent(view, service, revision_id or service.revision_id)
-    if any(revision.has_run for revision in revisions):
-        return False
     ids = {revision.id for revision in revisions}
-    return not any(t.revision_id in ids and _has_run(t) for t in view.tasks.by("service", service.id))
+    since = service.returned_at if service.returned_to in ids else 0
+    if not since and any(revision.has_run for revision in revisions):
+        return False
+    tasks = view.tasks.by("service", service.id)
+    return not any(t.revision_id in ids and t.created_at >= since and _has_run(t) for t in tasks)
+
+
+def record_return(view: View, before: Service, after: Service, revision: Revision, now: int) -> Service:
+    """Return the updated service, marked if its revision has run earlier but no longer serves.
+
+    That release needs the job's present run as much as a new one does. A rollback does not call this.
+    """
+    if after.job is not None or not _list_awaited(after) or before.revision_id == revision.id:
+        return after
+    if view.cluster is None or not features.is_upgraded(view.cluster.feature_level):
+        return after
+    ids = {one.id for one in view.revisions.by("service", after.id) if same_but_placement(revision, one)}
+    tasks = view.tasks.by("service", after.id)
+    if before.revision_id in ids or any(t.revision_id in ids and live(t) and _has_run(t) for t in tasks):
+        return after
+    return replace(after, returned_to=revision.id, returned_at=now) if ids else after
+
+
+def waive_jobs(service: Service, revision: Revision) -> tuple[Service, Revision]:
+    """Return both as they are once the revision has run, so that it waits for no job to complete."""
+    return replace(service, returned_to="", returned_at=0), replace(revision, has_run=True)
 
 
 def is_held(view: View, service: Service, revision_id: str) -> bool:
-    """Return whether a kept revision has to wait for jobs, and has never run."""
+    """Return whether a kept revision has to wait for jobs, because it has not run."""
     kept = view.revisions.get(revision_id) is not None
     return kept and bool(_list_awaited(service)) and _is_gated(view, service, revision_id)
 
@@ -184,9 +209,11 @@ def list_impossible(view: View, service: Service, revision_id: str) -> Iterator[
 def record_run(p: Transaction, task: Task) -> None:
     """Store with its revision that a task has run. Call this before the task is deleted."""
     service, revision = p.view.services.get(task.service_id), p.view.revisions.get(task.revision_id)
-    if service is None or revision is None or revision.has_run or not _has_run(task):
+    if service is None or revision is None or not _has_run(task):
         return
-    if _list_awaited(service):
+    if 0 < service.returned_at <= task.created_at and not _is_gated(p.view, service, service.returned_to):
+        p.put(replace(service, returned_to="", returned_at=0))
+    if not revision.has_run and _list_awaited(service):
         p.put(replace(revision, has_run=True))
 
 

@@ -398,6 +398,9 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
     image_paths: tuple[str, ...] = ()  # where any of its images has had data; level 15
     awaited: bool = False  # the files of its last deployment wait for it to complete; level 15
+    # An update has returned to this revision, whose earlier runs then do not count; level 15
+    returned_to: str = ""
+    returned_at: int = 0
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

@@ -176,7 +176,8 @@ class _ControlDraft:
         revision = self.view.revisions.get(changed.revision_id)
         is_held = dependencies.is_held(self.view, changed, changed.revision_id)
         if revision and is_held and not dependencies.is_held(self._store, service, service.revision_id):
-            self.view.put(replace(revision, has_run=True))
+            for row in dependencies.waive_jobs(changed, revision):
+                self.view.put(row)
 
     def _scale(self, service: Service, count: int) -> None:
         if not defaults.is_replicated(service.spec):

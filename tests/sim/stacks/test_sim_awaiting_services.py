@@ -5,7 +5,8 @@ import pytest
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
-IMAGES = {"good:1": Program(runs_s=8.0), "bad:1": Program(runs_s=1.0, exit_code=9), "next:1": Program()}
+IMAGES = dict.fromkeys(("good:1", "good:2"), Program(runs_s=8.0))
+IMAGES |= {"bad:1": Program(runs_s=1.0, exit_code=9), "next:1": Program()}
 DEPLOY = "deploy --resolve-image never"
 
 
@@ -44,3 +45,29 @@ def test_running_migration_is_neither_healthy_nor_converged(project):
     row = next(line for line in project.succeed("stack ps").out.splitlines() if "migrate" in line).split()
     assert "running" in row
     assert not {"healthy", "converged"} & set(row)
+
+
+@pytest.mark.parametrize("history_limit", [5, 0])
+def test_release_that_ran_earlier_waits_for_a_new_migration(project, history_limit):
+    swarm = project.call("GET", "/swarm")
+    swarm["Spec"]["Orchestration"]["TaskHistoryRetentionLimit"] = history_limit
+    project.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", swarm["Spec"])
+    project.up(declare("good:1"))
+    project.up(declare("good:1", "next:1"))
+    project.succeed("stack rollback --yes")
+    serving = list_web(project)
+    project.write(declare("bad:1", "next:1"))
+    assert project.run(DEPLOY).code == 2
+    assert list_web(project) == serving
+    project.write(declare("good:2", "next:1"))
+    project.succeed(f"{DEPLOY} --detach")
+    project.sleep(5)
+    assert list_web(project) == serving
+    project.sleep(15)
+    assert list(list_web(project).values()) == ["next:1"]
+    # It has run again, so a later failure of the job no longer holds its tasks back.
+    project.write(declare("bad:1", "next:1"))
+    assert project.run(DEPLOY).code == 2
+    for count in (0, 1):
+        project.succeed(f"scale web={count}")
+    assert list(list_web(project).values()) == ["next:1"]

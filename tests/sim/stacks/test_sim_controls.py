@@ -173,9 +173,8 @@ def test_timeout_explains_the_time_for_an_upgrade(project):
     assert output.code == 4
     assert "up to 30m to start" in output.err
     assert "run swarmctl stack rollback shop --force" in output.err
-    assert (
-        "upgrading" not in project.succeed("stack rollback shop --force").err
-    )  # the former image gets no time for an upgrade
+    # It names the interrupted upgrade, but the former image gets no time for one.
+    assert project.succeed("stack rollback shop --force").err.count("upgrading") == 1
 
 
 def test_worker_that_exits_with_0_after_a_release_gets_a_warning(project):

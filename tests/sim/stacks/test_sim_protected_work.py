@@ -285,3 +285,13 @@ def test_jobs_that_reach_no_data_or_follow_a_schedule_behave_as_in_docker(projec
         project.call("DELETE", f"/services/{name}")
     project.sleep(3)
     assert not project.list_containers()
+
+
+def test_abandoned_migration_does_not_start_after_the_one_that_it_waits_for(project):
+    first = begin(project, "awaited")
+    project.write(declare("slow:2", "awaited"))
+    assert project.run(f"{DEPLOY} --timeout 2").code == 4
+    assert project.call("POST", "/swarm-agent/services/shop_migrate/abandon")["Abandoned"]
+    project.sleep(RUNS_S + 5)
+    assert read_state(project, first) == "complete"
+    assert project.starts == ["shop_db", "shop_migrate"]

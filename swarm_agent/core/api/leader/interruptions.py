@@ -27,6 +27,7 @@ from swarm_agent.core.control.tasks import at_work, draining
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import (
+    AbandonRun,
     ApplyStack,
     DryRun,
     FinishDeployment,
@@ -69,6 +70,8 @@ class InterruptionGuard:
         self, view: View, holds: Sequence[TaskHold], groups: tuple[Group, ...], now: int
     ) -> tuple[Group, ...]:
         """Return the groups to propose. Raises FailedPrecondition or PermissionDenied."""
+        if isinstance(self._command, AbandonRun):  # it withdraws only the tasks that have not started
+            return groups
         admitted, self._warnings = [], []
         for group in groups:
             every = list(_list_interruptions(view, holds, group, now))

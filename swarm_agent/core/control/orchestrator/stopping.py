@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control.controller import Steps
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.task_reaper import reap_slot
 from swarm_agent.core.control.orchestrator.update import going, is_unfinished
 from swarm_agent.core.control.tasks import aim, group_by_slot, live, stopped
@@ -58,6 +58,8 @@ def reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> Non
 
 def _end_tasks(p: Transaction, service: Service, slot_key: int | str) -> None:
     for task in p.at(service.id, slot_key):
+        if protection.must_wait(p, service, task, Key(KeyKind.SERVICE, service.id)):
+            continue  # an earlier migration, whose successor was abandoned
         if task.displaced:  # or it would run on when its node returns
             p.put(replace(task, displaced=False))
         elif live(task) and not (service.job is not None and task.status.state == TaskState.COMPLETE):

@@ -6,12 +6,13 @@ from types import SimpleNamespace
 import h11
 import pytest
 
-from swarm_agent.access.api import identity_writes
+from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.ca import ca
 from swarm_agent.core.http.server import Request
 from swarm_agent.core.objects.commands import IssueCertificate
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.objects.stored.identity_records import ClientCredential
+from swarm_agent.core.rpc.messages import Order
 from tests.lib.sim_cluster import simulation
 
 PATH = "/swarm-agent/identities/support"
@@ -68,7 +69,7 @@ async def grant(host):
     body = {"Role": "admin", "Expires": "2090-01-01", "SSHKeys": [KEY], "Owner": "inventory"}
     await host.api("POST", PATH, body)
     command = IssueCertificate("support", ca.make_request(host.daemon.certificates)[1], "swarm")
-    assert (await host.process.run(identity_writes.issue(host.daemon, command))).status == 200
+    assert (await host.process.run(serve(host.daemon, Order(command, "test")))).status == 200
     (identity,) = await host.api("GET", "/swarm-agent/identities")
     return [Connection(ClientCredential("support", key["Fingerprint"])) for key in identity["Keys"]]
 

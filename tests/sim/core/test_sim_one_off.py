@@ -104,7 +104,8 @@ def test_stack_and_quota_ignore_one_off_tasks():
         assert all(client.task.ready for client in clients)
         with pytest.raises(ApiError, match="-run-"):
             await cluster.api("DELETE", policies.STACK)
-        assert not (await cluster.api("DELETE", f"{policies.STACK}?force=1"))["Warnings"]
+        warnings = (await cluster.api("DELETE", f"{policies.STACK}?force=1"))["Warnings"]
+        assert ["-run-" in one for one in warnings] == [True] * len(clients)
         assert not len(cluster.store.services)
 
     policies.play(story)

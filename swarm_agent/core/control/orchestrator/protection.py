@@ -154,8 +154,8 @@ def format_permission(view: View, work: ProtectedWork) -> str:
 
 def describe_wait(view: View, work: ProtectedWork) -> str:
     return (
-        f"{describe_work(view, work)}, so the change waits for it. To interrupt it, repeat the change with "
-        f"swarmctl's --force or a module's force: true, or run {format_permission(view, work)}"
+        f"{describe_work(view, work)}, so the change waits for it. To interrupt it, run "
+        f"{format_permission(view, work)}, or repeat a waiting deployment with --force"
     )
 
 

@@ -176,8 +176,10 @@ class Swarm:
     async def _exchange(self, method: str, target: str, body: bytes) -> tuple[int, bytes]:
         if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
             # The simulated API passes no raw streams to engines.
-            engine = self.cluster.host_of(match[1]).engine
-            response = await engine.answer("GET", "/containers/json", {"all": "1"}, None)
+            host = next((one for one in self.cluster.hosts.values() if one.node_id == match[1]), None)
+            if host is None:  # its agent is not running
+                return 503, b'{"message": "the node is unavailable"}'
+            response = await host.engine.answer("GET", "/containers/json", {"all": "1"}, None)
             return response.status, response.body
         process = (await self.cluster.any_leader()).process
         head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])

@@ -30,6 +30,17 @@ _WRITE = re.compile(
 CUTS: Counter[str] = Counter()  # that have happened in this process
 
 
+class BrokenStream(io.BytesIO):
+    """Fails when it is read, as a real connection does."""
+
+    def __init__(self, error: OSError) -> None:
+        super().__init__()
+        self._error = error
+
+    def readline(self, _size: int | None = -1) -> bytes:
+        raise self._error
+
+
 class Socket:
     """Collects a request, and gets the response when the client begins to read."""
 
@@ -40,7 +51,10 @@ class Socket:
         self._sent += data
 
     def makefile(self, _mode: str) -> io.BytesIO:
-        return io.BytesIO(self._wire.exchange(bytes(self._sent)))
+        try:
+            return io.BytesIO(self._wire.exchange(bytes(self._sent)))
+        except OSError as error:
+            return BrokenStream(error)
 
     def settimeout(self, _seconds: float | None) -> None:
         """The simulated daemon responds or dies."""

@@ -226,7 +226,8 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
     doubtful = {name: stored[name] for name, _ in _list_doubtful(stack, deployment)}
     latest, defects = get_results(stack.deployments[-1]), []
     for name, result in doubtful.items():
-        stays = name in latest and latest[name].deployment == result.deployment
+        is_present = name in latest and latest[name].deployment == result.deployment
+        stays = is_present and not _starts_again(stack, deployment, name)
         if result.state == FAILED:
             effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_FAILED
             defects.append(_Defect(effect, f"has the {name} that failed in deployment {result.deployment}"))
@@ -236,6 +237,12 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
             effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_UNDECIDED
             defects.append(_Defect(effect, f"was replaced before {name} had worked"))
     return min(defects, default=None)
+
+
+def _starts_again(stack: Stack, deployment: Deployment, name: str) -> bool:
+    """Return whether a return to the deployment gives tasks to a service that the latest one has at 0."""
+    present, restored = stack.deployments[-1].services[name], deployment.services[name]
+    return has_no_replicas(present.spec) and not has_no_replicas(restored.spec)
 
 
 def _find_recent(stack: Stack) -> Deployment | None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.lib.deployments import judge
-from tests.lib.deployments.stories import FIRST_ROUGH_SEED, write_story
+from tests.lib.deployments.stories import FIRST_ROUGH_SEED, Edit, Service, Story, write_story
 from tests.tiers import split_seeds
 
 SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12")) * 10
@@ -24,6 +24,19 @@ OTHERS = range(FIRST_ROUGH_SEED, FIRST_ROUGH_SEED + SEEDS)
 def test_story_keeps_all_promises(seed):
     if report := judge.check_seed(seed):
         pytest.fail(report, pytrace=False)
+
+
+def test_rollback_does_not_start_an_unproven_release_that_was_scaled_to_zero():
+    edits = (
+        *(Edit("add", (name, Service())) for name in ("queue", "web")),
+        Edit("deploy", ()),
+        Edit("set", ("queue", "image", "exits:1")),
+        Edit("abandon", ()),
+        Edit("rename", ("web", "api")),
+        Edit("deploy", ("only=api",)),
+        Edit("rollback", ()),
+    )
+    assert judge.judge(Story(edits), judge.WAYS[:1]) is None
 
 
 def test_seeds_that_failed_once_keep_their_stories():

@@ -103,6 +103,7 @@ def build_uploader(image, labels, replicas, *volumes):
     script = f"trap exit TERM; read name </etc/hostname; while :; do {appends}; sleep 0.05; done"
     return {
         "image": image.name,
+        "hostname": "{{.Task.ID}}",  # a replica with data would keep its name
         "command": ["sh", "-c", script],
         "volumes": [f"{volume}:/{volume}" for volume in volumes],
         "deploy": {

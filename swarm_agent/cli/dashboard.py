@@ -336,7 +336,7 @@ class Visit(BaseHTTPRequestHandler):
             self._show(502, "No manager responds", str(why), _TRY_AGAIN)
 
     def _show(self, status: int, headline: str, cause: str, advice: str, *headers: tuple[str, str]) -> None:
-        """Respond with a page that needs nothing from a manager."""
+        """Send the browser an error page that is built locally, because no manager may be reachable."""
         page = _PAGE.format(style=_STYLE, headline=headline, cause=html.escape(cause), advice=advice)
         self._say(status, page, ("Content-Security-Policy", _POLICY), *headers, kind="text/html")
 

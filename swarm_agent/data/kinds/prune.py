@@ -95,7 +95,7 @@ class PruneKind(OperationKind):
     steps = ("prune",)
 
     def allows_replication(self, volume: ManagedVolume, operation: VolumeOperation, node_id: str) -> bool:
-        """It deletes snapshots on the node that it works on."""
+        """Allow a replication unless the prune is deleting snapshots on its source or its target."""
         return operation.target not in (node_id, volume.owner)
 
     def build_step(

@@ -156,7 +156,7 @@ def describe_failure(view: View, volume: ManagedVolume, failover: VolumeOperatio
 
 
 class UndoKind(MoveKind):
-    """It is stored as a move that has changed the owner, and is now taking the data back."""
+    """Takes the data back to its former owner. It is stored as a move that has changed the owner."""
 
     steps = ("stop", "seal", "compare", "compare-source", "return")
 

@@ -20,6 +20,7 @@ from swarm_agent.data.backups.node import inspection
 from swarm_agent.data.backups.node.host_directories import HostDirectoryStorage
 from swarm_agent.data.node import files, snapshot_sets, transfers
 from swarm_agent.data.node.processes import VolumeError, require
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.storage import VolumeStorage, check_plain
 from swarm_agent.data.node.transfers import Identity, Progress, TransferServer
 from swarm_agent.data.node.volume_support import FOLDER
@@ -81,7 +82,7 @@ class VolumeExecutor:
                     return VolumeReport(id=step.id, outside=await inspection.inspect(step, storage))
             case "seal":
                 await storage.check_stopped(step.volume)
-                if step.operation == "restore":
+                if get_traits(step).replaces_data:
                     await storage.check_activatable(step)
             case "compare":
                 await storage.check_unchanged(step.volume, step.snapshot)
@@ -143,15 +144,15 @@ class VolumeExecutor:
         return HostDirectoryStorage(own.engine, own.folder, step, own.images, self._containers)
 
     async def _check(self, step: VolumeStep) -> None:
-        storage = self._open(step)
-        if step.operation == "adopt":
+        storage, traits = self._open(step), get_traits(step)
+        if traits.adopts:
             await storage.check_adoptable(step.volume)
-        elif step.operation != "restore":
+        elif not traits.replaces_data:
             await storage.locate(step.volume)
-        if step.operation == "move":
+        if traits.sends_data:
             check_plain(await storage.get(step.volume))
             require("btrfs" if step.replicated else "rsync")
-        if step.operation != "backup" or (step.backup and step.backup.consistency == "stop"):
+        if not traits.stores_backup or (step.backup and step.backup.consistency == "stop"):
             await storage.check_stopped(step.volume, except_tasks=True)
 
     async def _install(self, step: VolumeStep) -> None:
@@ -199,7 +200,7 @@ class VolumeExecutor:
 
     async def _survey(self, step: VolumeStep) -> VolumeReport:
         await self._storage.recover(step.volume)
-        if step.operation == "restore":  # it has failed, and the next one downloads everything again
+        if get_traits(step).replaces_data:  # it has failed, and the next one downloads everything again
             try:
                 async with self._storage.lock(step.volume):
                     await self._storage.discard_abandoned(step)

@@ -29,6 +29,7 @@ from swarm_agent.data.node.btrfs import PoolVolume
 from swarm_agent.data.node.engine_volumes import EngineVolume, EngineVolumes, check_name, reject_users
 from swarm_agent.data.node.processes import VolumeError, lock, require
 from swarm_agent.data.node.project_files.seeded_folders import mark_restored
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.volume_support import is_pool_mounted, locate_journal
 
 
@@ -233,7 +234,7 @@ class VolumeStorage:
             await self._discard_staging(step.volume)  # it may be what fills the disk
             raise
         if complete:
-            if step.operation == "restore" and DATA_INFIX in step.volume:
+            if get_traits(step).replaces_data and DATA_INFIX in step.volume:
                 await asyncio.to_thread(mark_restored, path, step.volume)
             await files.sync(path)
             await self._record(step.volume, staged=step.operation_id)
@@ -284,7 +285,7 @@ class VolumeStorage:
         if journal.staged != step.operation_id and step.replicated and step.snapshot:
             await self._record(name, staged="")
             await self.open_pool(name).stage_snapshot(step.snapshot)
-        elif step.operation == "failover" and not step.snapshot:  # the volume has no standbys
+        elif get_traits(step).may_start_empty and not step.snapshot:  # the volume has no standbys
             async with self.stage(step, empty=True):
                 pass
         elif journal.staged != step.operation_id or not await self._find_staged(name, step.replicated):

@@ -18,6 +18,7 @@ from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeReport, V
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import cancel_tasks
 from swarm_agent.data.node.standby_preparer import pull_others
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.volume_support import FOLDER, locate_journal
 
 log = logging.getLogger(__name__)
@@ -142,7 +143,7 @@ class StepRunner:
                 await self._images.ensure(step.image, step.logins)
             await pull_others(self._images, step)
             return None
-        if step.action in _NEED_CURRENT_DATA or step.operation == "prune":
+        if step.action in _NEED_CURRENT_DATA or get_traits(step).deletes_copies:
             for name in step.names if step.action == "snapshot" else (step.volume,):
                 await self._check_current(name)
         loop = asyncio.get_running_loop()

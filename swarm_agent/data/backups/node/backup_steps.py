@@ -60,6 +60,7 @@ from swarm_agent.data.backups.repository.stored_credentials import (
 )
 from swarm_agent.data.node import files, freezer
 from swarm_agent.data.node.processes import VolumeError
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.storage import VolumeStorage
 from swarm_agent.data.node.transfers import Progress
 from swarm_agent.data.node.volume_support import FROZEN_FOLDER
@@ -121,7 +122,7 @@ async def _run_action(
     }
     try:
         async with asyncio.timeout(policy.timeout / SECOND):
-            if step.action == "back-up-state" or (step.action, step.operation) == ("check", "backup"):
+            if step.action == "back-up-state" or (step.action == "check" and get_traits(step).stores_backup):
                 await lookup.check_mounted(policy.repository)
             return await actions[step.action]()
     except TimeoutError:
@@ -167,7 +168,7 @@ class _Runner:
         self.repository.known_damaged = step.damaged_backups
 
     async def check(self) -> None:
-        if self._step.operation != "backup":  # a restore must not create the repository
+        if not get_traits(self._step).stores_backup:  # a restore must not create the repository
             return
         try:
             await self.repository.prepare(create=not self._step.repository_exists)

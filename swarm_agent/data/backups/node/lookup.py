@@ -24,6 +24,7 @@ from swarm_agent.core.system import mounts
 from swarm_agent.data.backups.repository.restic import RepositoryMissing, ResticRepository, WrongPassword
 from swarm_agent.data.node import files
 from swarm_agent.data.node.processes import VolumeError
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.storage import VolumeStorage
 
 log = logging.getLogger(__name__)
@@ -42,12 +43,13 @@ async def run(
 
     ``others``: the repositories of the volume's other names. Nothing is created or locked.
     """
+    delays_start = get_traits(step).delays_start
     try:
-        async with asyncio.timeout(TIMEOUT_S if step.operation == "lookup" else None):
+        async with asyncio.timeout(TIMEOUT_S if delays_start else None):
             if not step.final and await _has_data(storage, step.volume):
                 return VolumeReport(id=step.id)
             base = step.backup.repository if step.backup else ""
-            if step.operation != "lookup":
+            if not delays_start:
                 await check_mounted(base)
             elif await asyncio.to_thread(_is_unmounted, base, storage.folder):
                 return VolumeReport(id=step.id, inaccessible=True, unmounted=True)
@@ -124,7 +126,7 @@ async def _read_all(step: VolumeStep, repositories: Mapping[str, ResticRepositor
             errors.append(result)
     best = max(reports, key=lambda one: ([backup.at for backup in one.backups], one.inaccessible))
     # A first backup displaces nothing under another name, so it must not depend on those repositories.
-    if errors and step.operation == "lookup" and not (best.backups or best.inaccessible):
+    if errors and get_traits(step).delays_start and not (best.backups or best.inaccessible):
         raise errors[0]
     return best
 

@@ -25,6 +25,7 @@ from swarm_agent.data.backups.repository.restic import (
 )
 from swarm_agent.data.node import files, processes
 from swarm_agent.data.node.processes import VolumeError
+from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.transfers import Progress
 
 STALL_TIMEOUT_S = 600.0
@@ -39,7 +40,7 @@ async def verify(repository: ResticRepository, step: VolumeStep, progress: Progr
         await read_backup(repository, snapshot.id)
         if images := await image_snapshots.find_named(repository, snapshot):
             await read_backup(repository, images.id)
-        if step.after_damage and step.operation != "verify":
+        if step.after_damage and not get_traits(step).only_reads:
             damaged = await list_damaged_backups(repository)
         # The data that damaged backups lack would fail every check.
         checks = bool(step.check_number) and not (step.damaged_backups or step.after_damage)

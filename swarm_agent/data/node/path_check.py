@@ -19,6 +19,7 @@ from swarm_agent.core.objects.labels.host_paths import list_paths
 from swarm_agent.core.objects.spec.host_mounts import list_fixed_binds
 from swarm_agent.core.objects.stored.path_records import PathState
 from swarm_agent.core.objects.stored.records import Revision, Task
+from swarm_agent.core.objects.volumes import list_directories
 from swarm_agent.core.rpc.messages import PathsChecked, PathsWanted
 from swarm_agent.core.system import slowness, ticks
 from swarm_agent.core.system.durable_files import read_written, write_atomically
@@ -122,7 +123,8 @@ class PathChecker:
 
     async def check_start(self, task: Task, revision: Revision) -> None:
         """Raise FailedPrecondition if a disk is not mounted. The engine reports all other faults."""
-        paths = list_paths(task.service_labels)
+        written = (mount.source or "" for mount in list_directories({}, revision.template))
+        paths = {*list_paths(task.service_labels), *written}  # only stacks have the label
         for path in sorted(paths and paths & list_fixed_binds(revision.template)):
             with contextlib.suppress(TimeoutError):  # a file system that hangs is mounted
                 async with asyncio.timeout(START_TIMEOUT_S):
@@ -130,7 +132,8 @@ class PathChecker:
                 if state.unmounted:
                     self._due.set()
                     raise FailedPrecondition(
-                        f"host path {path} is empty, and its disk is not mounted"
+                        f"host path {path} is empty, and its disk is not mounted: "
+                        "mount the disk, or create a file in the directory to start without it"
                     ).with_cause(Cause.PATH_MISSING)
 
     async def run(self) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels import host_paths
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
@@ -253,6 +254,20 @@ def test_scaling_keeps_the_oldest_data_even_while_its_replica_waits(site, mount)
     site.scale(1)
     assert site.list_hosts() == []
     site.set_node(host, "active")
+    assert site.list_hosts() == [host]
+
+
+def test_a_replica_waits_for_the_disk_of_its_directory(site):
+    site.create(DIRECTORY)
+    host = site.write(DIRECTORY)
+    site.cut_power(host)
+    host.unmounted.add("/srv/app")
+    site.project.act(host.start)
+    site.project.sleep(60)
+    assert site.list_hosts() == []
+    assert Cause.PATH_MISSING in {task.status.err_cause for task in site.cluster.store.tasks.all()}
+    host.unmounted.clear()
+    site.project.sleep(60)
     assert site.list_hosts() == [host]
 
 

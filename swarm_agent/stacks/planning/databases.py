@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from swarm_agent.core.objects.databases.catalogue import BY_IMAGE
 from swarm_agent.core.objects.databases.server_data import is_database_path
-from swarm_agent.core.objects.databases.servers import get_image_name
+from swarm_agent.core.objects.databases.servers import get_image_name, recognize
 from swarm_agent.core.objects.kept_volumes import complete_spec, list_kept
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -46,7 +46,10 @@ def _map_data(spec: ServiceSpec) -> dict[str, str | None]:
 
 
 def list_renamed_brokers(stack: StackSpec) -> list[str]:
-    """Warn of RabbitMQ where the defaults cannot keep its host name, because two tasks overlap."""
+    """Warn of RabbitMQ whose tasks overlap, so that it cannot keep its host name.
+
+    That concerns only images that are not recognized, because a recognized server always stops first.
+    """
     return [
         (
             f"service {spec.name} loses its RabbitMQ messages at each update, because the order start-first "
@@ -63,4 +66,6 @@ def _is_renamed_broker(spec: ServiceSpec) -> bool:
     if "start-first" not in orders or container.hostname or options(spec.labels).singleton:
         return False
     has_data = any(not mount.read_only for mount in container.mounts or ())
-    return has_data and slots.needs_name(spec) and slots.is_broker(spec)
+    return (
+        has_data and recognize(container, None) is None and slots.needs_name(spec) and slots.is_broker(spec)
+    )

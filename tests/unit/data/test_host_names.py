@@ -209,11 +209,15 @@ def test_broker_keeps_its_name_with_start_first_because_it_stops_first():
 
 @pytest.mark.parametrize(
     ("order", "image", "count"),
-    [("start-first", "rabbitmq:4", 1), ("stop-first", "rabbitmq:4", 0), ("start-first", "nginx", 0)],
+    [("start-first", "own-queue", 1), ("stop-first", "own-queue", 0), ("start-first", "rabbitmq:4", 0)],
 )
-def test_rabbitmq_that_starts_first_gets_a_warning(order, image, count):
-    swarm = Swarm()
-    swarm.deploy(container={"Image": image}, UpdateConfig={"Order": order})
+def test_rabbitmq_gets_a_warning_only_if_an_update_renames_it(order, image, count):
+    swarm, mounts = Swarm(), [BIND | {"Target": "/var/lib/rabbitmq"}]
+    first, second = (
+        swarm.deploy(mounts=mounts, container={"Image": image, "Env": [env]}, UpdateConfig={"Order": order})
+        for env in ("A=1", "A=2")
+    )
+    assert (first != second) == bool(count)
     assert len(list_renamed_brokers(StackSpec(services=(swarm.find("mq").spec,)))) == count
 
 

@@ -21,7 +21,7 @@ class AssumedHost(Spec, frozen=True, kw_only=True):
     labels: dict[str, str] | None = None
 
 
-class DeparturesRequest(Spec, frozen=True, kw_only=True):
+class DeparturesRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """``Absent``: nodes whose data is moved. ``Lost``: nodes whose hosts are off for good.
 
     ``LeaveData``: data that cannot move stays behind, unless tasks would wait for it.

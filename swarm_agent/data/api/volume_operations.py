@@ -22,7 +22,7 @@ _BACKUP_ID = re.compile(r"latest|[0-9a-f]{4,64}")
 _COPY_PREFIX = "copy:"
 
 
-class DryRunVolumeRequest(Spec, frozen=True, kw_only=True):
+class DryRunVolumeRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     dry_run: bool | None = None
 
 

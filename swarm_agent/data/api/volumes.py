@@ -22,7 +22,7 @@ from swarm_agent.data.api.volume_views import LiveVolumes, SwarmVolumeView, list
 LEADER_TIMEOUT_S = 8.0
 
 
-class AcceptVolumeRequest(Spec, frozen=True, kw_only=True):
+class AcceptVolumeRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     service: str | None = None
     slot: int | None = None
 

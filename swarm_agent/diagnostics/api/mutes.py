@@ -17,7 +17,7 @@ LONGEST_DAYS = 366  # people would forget a mute that never ends
 MOST_WORDS = 1000  # characters of a reason
 
 
-class MuteRequest(Spec, frozen=True, kw_only=True):
+class MuteRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """``length``: nanoseconds."""
 
     code: str | None = None

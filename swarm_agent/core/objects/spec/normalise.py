@@ -3,6 +3,8 @@
 Docker's clients write keys in any case, send ``null`` for absent fields and add keys that we do not know. :func:`normalise` matches keys
 case-insensitively (but not inside free-form maps such as labels), drops ``null`` and unknown keys, and refuses a value of the wrong type
 with its path. Where Docker reads several spellings of a value, it returns the one that Docker shows.
+
+A type with ``forbid_unknown_fields`` refuses unknown keys, so that a misspelt ``DryRun`` changes nothing.
 """
 
 from __future__ import annotations
@@ -83,6 +85,9 @@ def _struct(raw: Any, cls: type[Spec], path: str) -> Spec:
     out: dict[str, Any] = {}
     for key, value in raw.items():
         known = fields.get(key.lower())
+        if known is None and cls.__struct_config__.forbid_unknown_fields:
+            names = ", ".join(cls.__struct_encode_fields__)
+            raise Malformed(f"unknown field {key[:60]!r}: this request takes {names}")
         if known is None or value is None:
             continue
         name, hint = known

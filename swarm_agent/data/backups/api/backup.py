@@ -23,7 +23,7 @@ MAX_ARCHIVE = 1 << 30
 KEY_HEADER = "x-backup-key"
 
 
-class BackupRequest(Spec, frozen=True, kw_only=True):
+class BackupRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     key: str | None = None
 
 

@@ -22,7 +22,7 @@ from swarm_agent.data.backups.restore import inventory, isolation
 from swarm_agent.images import catalog
 
 
-class GiveUpRequest(Spec, frozen=True, kw_only=True):
+class GiveUpRequest(Spec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """``Names``: of volumes, or host paths."""
 
     names: tuple[str, ...] | None = None

@@ -98,7 +98,7 @@ def test_restore_of_a_kept_copy_is_refused_too():
         assert (await world.run("backup"), await world.run("restore")) == ("", "")
         await asyncio.sleep(5)
         world.outside["data"] = (INSIDE,)
-        assert "refused" in await world.run("restore", Copy=world.record.copies[0].name)
+        assert "refused" in await world.run("restore", Backup=f"copy:{world.record.copies[0].name}")
 
     simulate(scenario)
 

@@ -140,3 +140,20 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/mutes",
         "/swarm-agent/mutes/x",
     }
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *(f"volumes/data/{verb}" for verb in ("restore", "remove", "prune", "failover", "move", "use")),
+        "stacks/shop/restore",
+        "departures",
+        "mutes",
+    ],
+)
+def test_misspelt_field_is_refused(tmp_path, path):
+    async def story(home):
+        status, message = await home.refusal("POST", f"/swarm-agent/{path}", {"Dry_Run": True})
+        assert (status, "unknown field 'Dry_Run'" in message) == (400, True)
+
+    play(tmp_path, story)

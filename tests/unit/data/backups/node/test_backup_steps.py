@@ -213,9 +213,15 @@ def test_state_is_fetched_with_its_password_alone(node, tmp_path):
 
     async def respond(reader, writer):
         head = await reader.readuntil(b"\r\n\r\n")
-        assert head.startswith(b"POST /swarm-agent/backup ")
-        keys.append(json.loads(await reader.readuntil(b"}"))["Key"])
-        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\narchive %d" % len(keys))
+        if head.startswith(b"GET /swarm-agent/images "):
+            body = b"[]"
+        else:
+            assert head.startswith(b"POST /swarm-agent/backup ")
+            keys.append(json.loads(await reader.readuntil(b"}"))["Key"])
+            body = b"archive %d" % len(keys)
+        writer.write(
+            b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
+        )
         writer.close()
 
     async def back_up(swarm):

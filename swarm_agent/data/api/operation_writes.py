@@ -42,7 +42,7 @@ from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.kinds.verify import plan_verification
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import selection, stack_data
+from swarm_agent.data.operations import stack_data
 from swarm_agent.data.operations.cancellation import plan_cancellation
 
 MEASURE_TIMEOUT_S = 5.0
@@ -130,9 +130,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             source = resolve(store, Node, command.source).id if command.source else ""
             volume = store.volumes.get(name)
             arrived = volume is not None and volume.owner == node_id  # a repeated request
-            moved = plan_move(planner, planner.load(name, "" if arrived else source), node)
-            selection.check_directories(store, moved)
-            return moved
+            return plan_move(planner, planner.load(name, "" if arrived else source), node)
         case "failover":
             return plan_failover(planner, load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":

@@ -248,7 +248,8 @@ class _AbsentNode(LeavingDraft):
         planner, members = self._scope.planner(), dict[str, ManagedVolume]()
         for name in names:
             if name not in members:
-                moved = plan_move(planner, planner.load(name, self._node.id), target)
+                # Host directories are obstacles of their own, which the user can accept.
+                moved = plan_move(planner, planner.load(name, self._node.id), target, leaves_directories=True)
                 members |= {volume.id: volume for volume in moved if volume.id not in self._planned}
         if any(volume.replicated for volume in members.values()) and (
             full := target.get_condition(VOLUME_POOL)

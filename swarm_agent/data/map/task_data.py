@@ -37,7 +37,7 @@ def locate_volumes(view: View, service: Service, task: Task) -> dict[str, str]:
     """Apply the rules above. Return a node's id for each volume to which one applies."""
     owners = {volume.id: volume.owner for volume in list_binding(view, service, task)}
     found = claims.derive_claims(view, task) or ([] if owners else list_inherited(view, service, task))
-    # A volume that moves or fails over leaves its task's host directories behind, with a warning.
+    # A volume that has left its node, as in a failover, leaves the host directories behind, with a warning.
     found = [claim for claim in found if not (owners and is_directory(claim.volume))]
     return {claim.volume: claim.current.node_id for claim in found} | owners
 

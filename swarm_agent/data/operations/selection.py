@@ -11,7 +11,6 @@ from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
-from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.stored.pool_records import NO_DATA
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
@@ -142,21 +141,6 @@ def _check_siblings_keep_data(
             raise FailedPrecondition(
                 f"{claim.service} also writes to {_name_data(other.volume)}, which would start empty on "
                 f"{node.description.hostname}: choose {holder.description.hostname}, which has its data"
-            )
-
-
-def check_directories(store: Store, moved: list[ManagedVolume]) -> None:
-    """Refuse a move that takes a task off a host directory, unless labels decide what it waits for."""
-    sources = {volume.owner for volume in moved}
-    for claim in task_data.list_directories(store, [volume.id for volume in moved]):
-        if (
-            claim.current.node_id in sources
-            and not options_of(slot_volumes.find_service(store, claim)).volume_affinity
-        ):
-            raise FailedPrecondition(
-                f"{claim.service} also writes to host path {claim.volume} on {claim.current.hostname}, which "
-                "cannot move: copy that directory yourself, and give the service the label "
-                f"{PREFIX}volume-affinity=prefer during the move"
             )
 
 

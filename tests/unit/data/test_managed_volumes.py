@@ -345,11 +345,32 @@ def test_task_on_a_drained_node_is_offered_a_move_that_starts_it(swarm):
     assert (swarm.hosts(), swarm.warnings()) == (["n2"], "")
 
 
-def test_neither_a_move_nor_a_choice_parts_a_volume_from_a_host_directory(swarm):
-    swarm.start(mounts=[mount(), {"Type": "bind", "Source": "/srv/app", "Target": "/uploads"}])
-    moved = plan_move(swarm.planner, swarm.planner.load("data"), swarm.node("n2"))
-    with pytest.raises(UserError, match="db also writes to host path /srv/app on n1"):
-        selection.check_directories(swarm.store, moved)
+WITH_DIRECTORY = [mount(), {"Type": "bind", "Source": "/srv/app", "Target": "/uploads"}]
+
+
+@pytest.mark.parametrize(
+    ("labels", "remedy"),
+    [({}, "volume-affinity=prefer"), (MOVES, "no-standby=/srv/app"), (REPLICATED, "no-standby=/srv/app")],
+)
+def test_move_leaves_a_host_directory_only_with_the_advised_label(swarm, labels, remedy):
+    swarm.start(labels, mounts=WITH_DIRECTORY)
+    with pytest.raises(UserError, match=f"db also writes to host path /srv/app on n1.*{remedy}"):
+        swarm.begin_move("n2")
+    swarm.start(labels | dict([f"swarm-agent.{remedy}".split("=")]), mounts=WITH_DIRECTORY)
+    swarm.move("n2")
+    assert swarm.hosts() == ["n2"]
+
+
+def test_drain_leaves_no_host_directory_behind(swarm):
+    swarm.start(MOVES, mounts=WITH_DIRECTORY)
+    swarm.change("n1", availability="drain")
+    swarm.complete()
+    assert (swarm.volume.hostname, swarm.hosts()) == ("n1", ["n1"])
+    assert "/srv/app" in swarm.volume.results["move"].error
+
+
+def test_choice_does_not_part_a_volume_from_a_host_directory(swarm):
+    swarm.start(mounts=WITH_DIRECTORY)
     selected = selection.select_claims(swarm.store, "/srv/app")
     with pytest.raises(UserError, match="volume data, which would start empty on n2"):
         selection.use_copy(swarm.store, swarm.controllers.usage, selected, swarm.node("n2"), allow_empty=True)

@@ -9,7 +9,7 @@ from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
-from swarm_agent.data.backups.control import first_backups
+from swarm_agent.data.backups.control import backup_first, first_backups
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.lookup import LOOKUP
@@ -369,6 +369,17 @@ def test_backed_up_volume_counts_as_created(world, fields, epoch):
     world.record("a", "n1", epoch=0, **fields)
     run(world)
     assert world.volume().epoch == epoch
+
+
+def test_backups_for_a_migration_begin_with_the_database(world):
+    job = world.declare("migrate", labels=SHOP | label("backup-first=true"), mode=JOB)
+    task = world.run(job, "n2", state=TaskState.READY)
+    world.edit(task, desired_state=TaskState.READY)
+    world.add_target("schedule=@daily verify=off")
+    for name, volume, image in (("web", "a", "shop:1"), ("db", "b", "postgres:16")):
+        world.run(world.declare(name, volume, TARGET | SHOP, image=image), "n1")
+        world.record(volume, "n1")
+    assert backup_first.judge(world.store, job, task, world.store.now).due == "b"
 
 
 def test_backup_for_a_migration_counts_as_requested(world):

@@ -1,6 +1,6 @@
 """Backs up the volumes that a migration changes before its task starts (label ``backup-first``). Pure.
 
-For each volume with backup labels, the first rule that applies decides:
+The volumes with backup labels take turns, databases first. For each, the first rule that applies decides:
 
 1. The volume has no data yet, and no task is about to create it: nothing is needed.
 2. The volume is busy: the task waits.
@@ -28,7 +28,7 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View, dependency_index, rehearsal
-from swarm_agent.data.backups.control import migrations
+from swarm_agent.data.backups.control import backup_order, migrations
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import other_stacks
 
@@ -69,6 +69,7 @@ def judge(view: View, service: Service, task: Task, now: int) -> BackupGate:
         return BackupGate(error=f"it has the label {LABEL}, but {cause}")
     created = task.created_at or now
     since = min([created, *(one.created_at or now for one in dependencies.list_current(view, service))])
+    names.sort(key=lambda name: not backup_order.has_database(view, name))
     gates = (_judge_volume(view, name, since, created) for name in names)
     return next((gate for gate in gates if any(gate)), BackupGate())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_agent.access.policy import admission as stack_policies
 from swarm_agent.access.policy import releases
 from swarm_agent.core.api.leader.extensions import Admission, Rule
-from swarm_agent.core.control import changes
+from swarm_agent.core.control import changes, references
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
 from swarm_agent.core.objects.stored.records import Config, Content, Node, Service
 from swarm_agent.data.api.shared_data import SharedDataCheck
@@ -35,6 +35,7 @@ ADMISSION = Admission(
         Rule(Node, catalog.check_demotion),
         Rule(changes.NodeRemoval, volume_admission.check_node_removal),
         Rule(Config, takeover_guard.check_journal_kept),
+        Rule(Content, references.check_new_version),
         Rule(Content, route_secrets.check_new_version),
         Rule(changes.SecretRemoval, takeover_guard.check_journal_unused, is_early=True),
         Rule(changes.SecretRemoval, state_backups.check_secret_unused),

@@ -143,7 +143,7 @@ VALUES: dict[str, tuple[Any, Any]] = {
         {"driver": "local", "options": None},
     ),
 }
-LEFT_OUT = {"mode", "max_concurrent", "env_files"}  # have tests of their own
+LEFT_OUT = {"mode", "max_concurrent", "env_files", "secret_env"}  # have tests of their own
 
 
 def wanted(**params: Any) -> list[_compare.Assignment]:

@@ -102,19 +102,8 @@ def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) ->
             "list fewer, larger subnets",
             path,
         )
-    is_new = before is None or ALLOW_LABEL not in before.labels
-    if is_new and (older := _name_older_nodes(view)):
-        raise FailedPrecondition(f"label {ALLOW_LABEL} needs feature level 15 on every node: upgrade {older}")
-
-
-def _name_older_nodes(view: View) -> str:
-    older = (
-        node
-        for node in view.nodes.all()
-        if node.feature_level and not features.is_upgraded(node.feature_level)
-    )
-    names = sorted(node.description.hostname or node.id for node in older)
-    return f"{', '.join(names[:5])}{' and others' if names[5:] else ''}"
+    if before is None or ALLOW_LABEL not in before.labels:
+        features.check_nodes(view.nodes.all(), f"label {ALLOW_LABEL}")
 
 
 def keep_allowed(restored: ServiceSpec, present: ServiceSpec) -> ServiceSpec:

@@ -11,8 +11,10 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.core.objects.errors import Conflict, InvalidSpec
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.spec.specs import ContainerSpec, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import ContentRef
 from swarm_agent.core.objects.stored.records import Config, Content, Revision, Secret, Service
@@ -113,6 +115,25 @@ def must_be_kept(view: View, revision: Revision) -> None:
         number = numbers[i] if i < len(numbers) else 0
         if view.contents.get(f"{ref.owner}.{number}") is None:
             raise InvalidSpec(f"version {number} of {ref.kind} {ref.name} no longer exists")
+
+
+def check_variables(view: View, revision: Revision) -> None:
+    """Raise InvalidSpec if a version that the revision has chosen cannot be the value of its variable."""
+    refs = references(defaults.container(revision.template))
+    ids = {r.name: id_ for r, id_ in zip(refs, content_ids(revision), strict=True) if r.kind == "secret"}
+    for variable, name in revision.secret_env:
+        if content := view.contents.get(ids.get(name, "")):
+            secret_env.build_variable(variable, name, content.data)
+
+
+def check_new_version(view: View, version: Content) -> None:
+    """Raise InvalidSpec if a service would track the version into a variable that cannot have it."""
+    secret = view.secrets.get(version.owner)
+    for service in view.services.all() if secret else ():
+        for variable, name in secret_env.resolve_variables(service.spec):
+            is_tracked = options(service.spec.labels).version_of("secret", name) == "track"
+            if is_tracked and secret and name == secret.spec.name:
+                secret_env.build_variable(variable, name, version.data)
 
 
 def dealt_with(view: View, spec: ServiceSpec) -> tuple[ContentRef, ...]:

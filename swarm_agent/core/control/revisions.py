@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.http_routes import list_listeners
 from swarm_agent.core.objects.labels.options import options, wants_discovery
 from swarm_agent.core.objects.spec import defaults
@@ -65,6 +66,7 @@ def revision_of(
         devices=wanted.devices,
         privileged=wanted.privileged == "true",
         host_pid=wanted.pid == "host",
+        secret_env=secret_env.resolve_variables(spec),
         discovery=wants_discovery(spec.labels),
         http_port=wanted.http.port if wanted.http is not None else 0,
     )
@@ -202,6 +204,8 @@ def _digest(revision: Revision, template: TaskTemplate) -> str:
         rest = (*rest, msgspec.to_builtins(revision.devices))
     if revision.privileged or revision.host_pid:
         rest = (*rest, "host access", revision.privileged, revision.host_pid)
+    if revision.secret_env:
+        rest = (*rest, "secret variables", revision.secret_env)
     if revision.discovery:  # only if set, so that the ids of other revisions stay
         rest = (*rest, "discovery")
     if revision.http_port:  # the digests of all other revisions must stay as they are

@@ -24,7 +24,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.core.objects.gotemplate import TemplateBudget, TemplateError, expand
 from swarm_agent.core.objects.kept_volumes import complete_spec
-from swarm_agent.core.objects.labels import host_paths
+from swarm_agent.core.objects.labels import host_paths, secret_env
 from swarm_agent.core.objects.labels.options import PID, PREFIX, PRIVILEGED, SOCKET_LABEL
 from swarm_agent.core.objects.spec import defaults, project_files, specs, templates
 from swarm_agent.core.objects.stored.records import Node, Service, Task
@@ -68,6 +68,9 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
     protected = (replace(m, read_only=True) if m.source in busy else m for m in container.mounts or ())
     container = _set_command(replace(container, mounts=tuple(protected) or None), command)
     labels = {key: value for key, value in source.spec.labels.items() if key in KEPT_LABELS}
+    if variables := source.spec.labels.get(secret_env.LABEL):
+        kept = secret_env.remove_entries(variables, {line.partition("=")[0] for line in command.env})
+        labels |= {secret_env.LABEL: kept} if kept else {}
     if (node_id or defaults.is_global(source.spec)) and labels.pop(host_paths.CREATE, ""):
         # The job would decide on a new directory from other nodes than the service does.
         labels = host_paths.add_paths(labels, host_paths.REQUIRE, options_of(source).created_paths)

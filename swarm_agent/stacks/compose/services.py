@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec.specs import (
     IMAGE_LABEL,
@@ -76,6 +77,7 @@ def service(
         **_triggers(given.fields("triggers")),
         **own_labels,
         **address_labels,
+        **_name_secrets(given, names, own_labels),
     }
     spec = ServiceSpec(
         name=names.scoped(name),
@@ -291,6 +293,22 @@ def _tracks(given: ComposeFields, names: StackNames, labels: dict[str, str]) -> 
             if declared is not None and not declared.external and f"{PREFIX}{section}" not in labels:
                 out[f"{PREFIX}{section[:-1]}.{declared.name}"] = "track"
     return out
+
+
+def _name_secrets(given: ComposeFields, names: StackNames, labels: dict[str, str]) -> dict[str, str]:
+    """Return the label ``secret-env`` anew if it has a secret's key that is neither its name nor target."""
+    try:
+        entries = secret_env.parse_entries(labels.get(secret_env.LABEL, ""))
+    except ValueError:  # there is no label, or the leader refuses it
+        return {}
+    renamed = {}
+    for item in given.entries("secrets").values():
+        key = item.text("source") or ""
+        declared = names.declared["secrets"].get(key)
+        if declared and declared.name not in (key, names.scoped(key)) and (item.text("target") or key) != key:
+            renamed[key] = declared.name
+    named = tuple((variable, renamed.get(key, key)) for variable, key in entries)
+    return {secret_env.LABEL: secret_env.format_entries(named)} if named != entries else {}
 
 
 def _pre_start(given: ComposeFields) -> dict[str, str]:

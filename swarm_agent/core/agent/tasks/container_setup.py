@@ -29,6 +29,7 @@ from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.driver_options import get_sysctls
 from swarm_agent.core.objects.spec.engine_needs import find_need
@@ -161,6 +162,9 @@ class ContainerSetup:
         files = await shared.contents.provide(task, revision)
         nano_cpus = shared.contents.node.description.nano_cpus
         body = create_body(task, revision, wiring, files, shared.cluster_id, nano_cpus)
+        if variables := shared.contents.build_variables(task, revision):
+            body["Env"] = [*body.get("Env", ()), *variables]
+            body["Labels"][secret_env.CONTAINER_LABEL] = ",".join(name for name, _ in revision.secret_env)
         host_config = body["HostConfig"]
         host_config["Mounts"] = await shared.task_socket.select(
             host_config["Mounts"], task, revision, self._engine

@@ -10,6 +10,7 @@ from swarm_agent.core.agent.tasks.extensions import TaskFiles, TaskHook
 from swarm_agent.core.agent.tasks.tmpfs_files import File, Files
 from swarm_agent.core.objects.errors import NotFound
 from swarm_agent.core.objects.gotemplate import Fields, TemplateError
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.spec import defaults, templates
 from swarm_agent.core.objects.spec.contents import Target, content_ids, targets
 from swarm_agent.core.objects.spec.specs import NodeSpec
@@ -74,20 +75,29 @@ class ContentStore:
         """
         return await self._write(task, (await self._gather(task, revision)).mounted)
 
+    def build_variables(self, task: Task, revision: Revision) -> list[str]:
+        """Return the task's variables from secrets, as ``NAME=VALUE``. ``revision`` must be expanded."""
+        if not revision.secret_env:
+            return []
+        data = {t.name: data for t, data in self._read(task, revision) if t.kind == "secret"}
+        return [secret_env.build_variable(name, secret, data[secret]) for name, secret in revision.secret_env]
+
     async def _write(self, task: Task, files: dict[str, File]) -> tuple[FileMount, ...]:
         paths = await self.files.write(task.id, tuple(files.values())) if files else ()
         return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
 
-    async def _gather(self, task: Task, revision: Revision) -> TaskFiles:
+    def _read(self, task: Task, revision: Revision) -> list[tuple[Target, bytes]]:
         wanted = list(targets(defaults.container(revision.template)))
         ids = content_ids(revision)
         pieces = [self._piece(t, ids[i] if i < len(ids) else "") for i, t in enumerate(wanted)]
         dot = templates.context(task, self.node)
+        pairs = zip(wanted, pieces, strict=True)
+        return [(t, self._data(t, piece, dot, wanted, pieces, revision)) for t, piece in pairs]
+
+    async def _gather(self, task: Task, revision: Revision) -> TaskFiles:
         files = {
-            t.path: File(
-                f"{t.kind}-{i}", self._data(t, piece, dot, wanted, pieces, revision), t.uid, t.gid, t.mode
-            )
-            for i, (t, piece) in enumerate(zip(wanted, pieces, strict=True))
+            t.path: File(f"{t.kind}-{i}", data, t.uid, t.gid, t.mode)
+            for i, (t, data) in enumerate(self._read(task, revision))
         }
         arranged = TaskFiles(files)
         for hook in self._hooks:
@@ -131,7 +141,11 @@ class ContentStore:
         if not piece.templated:
             return piece.data
         files = {(t.kind, t.given): p.data for t, p in zip(wanted, pieces, strict=True)}
-        env = defaults.container(revision.template).env or ()
+        secrets = {t.name: p.data for t, p in zip(wanted, pieces, strict=True) if t.kind == "secret"}
+        env = (
+            *(defaults.container(revision.template).env or ()),
+            *(secret_env.build_variable(name, one, secrets[one]) for name, one in revision.secret_env),
+        )
         try:
             return templates.file_expanded(
                 piece.data,

@@ -16,6 +16,8 @@ from swarm_agent.core.http.server import Request, Response
 
 
 async def list_(backend: Backend, request: Request) -> Any:
+    if backend.network_view() is None:
+        return await pass_through(request, backend.engine.socket_path)
     names = given_names(backend)
     filters = ContainerFilters(request.query)
     query = filters.query
@@ -25,6 +27,7 @@ async def list_(backend: Backend, request: Request) -> Any:
 
 
 async def inspect(backend: Backend, request: Request, wanted: str) -> Any:  # noqa: ARG001 - the path has it
+    """Never passes through, even before the node has joined again: a task may have secret variables."""
     return await _renamed(backend, request, given_names(backend), request.query)
 
 
@@ -35,8 +38,6 @@ async def _renamed(
     query: dict[str, str],
     filters: ContainerFilters | None = None,
 ) -> Any:
-    if backend.network_view() is None:
-        return await pass_through(request, backend.engine.socket_path)
     target = f"{request.path}?{urlencode(query)}" if query else request.path
     answer = await backend.engine.forward("GET", target)
     headers = tuple(

@@ -9,10 +9,13 @@ from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
 from swarm_agent.core.agent.tasks.tmpfs_files import FOLDER
 from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.network.state_files import HOSTS, RESOLV
+from swarm_agent.core.objects.labels.secret_env import list_secret_variables
+from swarm_agent.core.objects.spec.hidden_values import HIDDEN
 
 
 def restore_task_settings(shown: dict[str, Any], view: NetworkView | None) -> None:
     """Rewrite a listed or inspected container in place."""
+    _hide_secret_variables(shown.get("Config") or {})
     labels = shown.get("Labels") or (shown.get("Config") or {}).get("Labels") or {}
     task_id = labels.get(LABEL_TASK)
     if not task_id or LABEL_CLUSTER not in labels:
@@ -33,6 +36,12 @@ def restore_task_settings(shown: dict[str, Any], view: NetworkView | None) -> No
         host["PortBindings"][port] = [{**binding, "HostIp": ""} for binding in bindings or ()]
         if "Config" in shown:
             shown["Config"]["ExposedPorts"] = {**(shown["Config"].get("ExposedPorts") or {}), port: {}}
+
+
+def _hide_secret_variables(config: dict[str, Any]) -> None:
+    if hidden := list_secret_variables(config):
+        lines = ((line.partition("=")[0], line) for line in config.get("Env") or ())
+        config["Env"] = [f"{name}={HIDDEN}" if name in hidden else line for name, line in lines]
 
 
 def _is_internal(mount: dict[str, Any], task_id: str) -> bool:

@@ -26,6 +26,7 @@ from swarm_agent.core.objects.commands import PauseUpdate, Rebalance, RollBackTo
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.kept_volumes import shares_local_data
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.http_routes import list_listeners
 from swarm_agent.core.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
@@ -58,9 +59,11 @@ async def roll_back(backend: Leader, command: RollBackToRevision) -> Response:
 
 def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delete]:
     wanted = options(now.spec.labels)
+    spec = msgspec.structs.replace(now.spec, task_template=revision.template, endpoint_spec=revision.endpoint)
     for what, asked, had in (
         (f"{PREFIX}singleton", wanted.singleton, revision.singleton),
         (f"{PREFIX}pre-start", wanted.pre_start, revision.pre_start),
+        (secret_env.LABEL, secret_env.resolve_variables(spec), revision.secret_env),
         (SOCKET_LABEL, wants_discovery(now.spec.labels), revision.discovery),
         (f"{PREFIX}http.port", wanted.http.port if wanted.http is not None else 0, revision.http_port),
         (
@@ -74,7 +77,6 @@ def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delet
                 f"revision {revision.number} was created with a different value of the label {what}. Change "
                 "the label back first, or update the service to that revision's settings"
             )
-    spec = msgspec.structs.replace(now.spec, task_template=revision.template, endpoint_spec=revision.endpoint)
     return back_to(
         backend,
         backend.store,

@@ -17,14 +17,14 @@ from swarm_agent.core.control.equivalent_specs import get_deployed_image
 from swarm_agent.core.control.orchestrator import jobs
 from swarm_agent.core.control.orchestrator.dependencies import cycle, record_return
 from swarm_agent.core.control.orchestrator.update import going, is_unfinished
-from swarm_agent.core.control.references import dealt_with, must_be_kept, resolve_contents
+from swarm_agent.core.control.references import check_variables, dealt_with, must_be_kept, resolve_contents
 from swarm_agent.core.control.replica_count import check_scalable, keep_live_count
 from swarm_agent.core.control.revisions import carry_volumes, next_number, revise, revision_of
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features, ports
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
-from swarm_agent.core.objects.labels import host_paths, http_routes, recommended
+from swarm_agent.core.objects.labels import host_paths, http_routes, recommended, secret_env
 from swarm_agent.core.objects.labels.options import (
     INTERRUPTIBLE,
     PREFIX,
@@ -96,6 +96,7 @@ def created(
     with _admit(backend.admission, view, service):
         must_be_free(view, service)
         _no_circle(view, service)
+        check_variables(view, revision)
     return service, revision
 
 
@@ -146,6 +147,7 @@ def updated(
     with _admit(backend.admission, view, changed):
         must_be_free(view, changed)
         _no_circle(view, changed)
+        check_variables(view, revision)
     return changed, revision
 
 
@@ -200,6 +202,8 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
     if wants_discovery(labels) != wants_discovery(before.labels):  # the label must match the revision
         labels = {key: value for key, value in labels.items() if key != SOCKET_LABEL}
         labels |= {key: value for key, value in before.labels.items() if key == SOCKET_LABEL}
+    labels = {key: value for key, value in labels.items() if key != secret_env.LABEL}  # of the revision, too
+    labels |= {key: value for key, value in before.labels.items() if key == secret_env.LABEL}
     listeners, earlier = (http_routes.list_listeners(options(one).routes) for one in (labels, before.labels))
     if listeners != earlier:  # of the revision
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
@@ -272,6 +276,8 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             f"the label {label} needs feature level {features.CURRENT}, and this swarm is at level {level}: "
             f"{features.ADVICE}"
         )
+    if secret_env.LABEL in spec.labels and (before is None or secret_env.LABEL not in before.labels):
+        features.check_nodes(view.nodes.all(), f"label {secret_env.LABEL}")
     with backend.admission.check_around(backend.store, spec):
         private_ports.check_spec(view, spec, before)
 

@@ -51,7 +51,7 @@ class Requirements(NamedTuple):
     platforms: tuple[tuple[str, str], ...] = ()  # (os, architecture), "" for any; one must match
     ports: tuple[tuple[str, int], ...] = ()  # (protocol, port) on the host
     addressed: bool = False  # whether it needs an address on the node network
-    keeps_volumes: bool = False  # whether it has kept volumes, which only an upgraded agent mounts
+    needs_upgrade: bool = False  # whether it has kept volumes or secret variables, which older agents omit
     shares_ports: bool = False  # whether the engine may hold ``ports``, during their handover
     source_guard: bool = False  # whether the node must enforce it
     engine: int = 0  # the oldest major version that supports its mounts
@@ -102,7 +102,7 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         ports=tuple(sorted(set(ports.host_ports(revision)))),
         addressed=addressed,
         shares_ports=is_handed_over(revision, view),
-        keeps_volumes=_has_kept_volumes(service),
+        needs_upgrade=_has_kept_volumes(service) or bool(revision.secret_env),
         engine=engine_needs.find_need(template).release,
         source_guard=service is not None and find_policy(view, service.spec.labels) is not None,
     )
@@ -240,7 +240,7 @@ def refusal(
 
 def static_refusal(requirements: Requirements, node: Node) -> str:
     """As :func:`refusal`, but only the filters that depend on nothing but the node's row."""
-    if requirements.keeps_volumes and not features.is_upgraded(node.feature_level):
+    if requirements.needs_upgrade and not features.is_upgraded(node.feature_level):
         return "agent"
     if requirements.engine and engine_needs.is_older(node.description.engine_version, requirements.engine):
         return "engine"

@@ -23,6 +23,7 @@ from swarm_agent.core.objects.labels import (
     http_routes,
     port_addresses,
     readiness,
+    secret_env,
     volume_options,
 )
 from swarm_agent.core.objects.labels.label_types import (
@@ -420,6 +421,12 @@ OPTIONS = {
         "These [anonymous volumes](default-rules.md#volumes-of-images), also of the image, are not kept."),
     "unread-image": ServiceLabel("unread_image", LabelValue(_text, "an image"), _FREE, _PUBLIC,
         "Has no effect. Releases up to 0.12.0 set it if they could not read the image."),
+    # Free, because it names only secrets of the service, and the policy checks those.
+    "secret-env": ServiceLabel("secret_env",
+        LabelValue(secret_env.parse_entries, "`DB_PASSWORD=db-password, KEY=api-key`"), _FREE, _PUBLIC,
+        "Gives tasks [variables from the service's secrets]"
+        "(../services.md#use-a-secret-as-an-environment-variable). A change replaces the tasks.",
+        is_new=True),
     "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FREE, _PUBLIC,
         "With `track`, a new version of a secret updates the service."),
     "configs": ServiceLabel("configs", one_of("pin", "track"), _FREE, _PUBLIC,

@@ -35,6 +35,7 @@ from swarm_agent.core.objects.labels.label_types import (
     one_of,
 )
 from swarm_agent.core.objects.labels.port_addresses import AddressEntry
+from swarm_agent.core.objects.labels.secret_env import SecretVariables
 from swarm_agent.core.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent."
@@ -152,6 +153,7 @@ class Options(NamedTuple):
     logs: str = "rotate"
     ephemeral_volumes: tuple[str, ...] = ()  # paths, or "all"
     unread_image: str = ""
+    secret_env: SecretVariables = ()  # with the secrets as the label names them
     secrets: str = "pin"  # default for references without a label of their own: pin or track
     configs: str = "pin"
     versions: tuple[tuple[str, str], ...] = ()  # ("secret/NAME" or "config/NAME", "track" | "pin" | a number)

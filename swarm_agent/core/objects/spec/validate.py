@@ -25,7 +25,7 @@ from swarm_agent.core.objects.enums import (
 )
 from swarm_agent.core.objects.errors import InvalidSpec, Unimplemented, UserError
 from swarm_agent.core.objects.images import is_image_id, parse_image
-from swarm_agent.core.objects.labels import encryption
+from swarm_agent.core.objects.labels import encryption, secret_env
 from swarm_agent.core.objects.labels.options import (
     PREFIX,
     check_socket_label,
@@ -170,6 +170,7 @@ def asked(spec: ServiceSpec) -> None:
     """Check the options in the labels (``objects.options``) against the rest of the spec."""
     wanted = options(spec.labels)
     check_socket_label(spec.labels)
+    secret_env.check_spec(spec, wanted.secret_env)
     if wants_discovery(spec.labels):
         socket_mounts.check_discovery(defaults.container(spec.task_template).mounts or ())
     is_restarted = not defaults.is_job(spec) and defaults.restart(spec.task_template).condition == "any"

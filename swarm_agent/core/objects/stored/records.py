@@ -23,6 +23,7 @@ from swarm_agent.core.objects.ipv6 import Subnets6
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
 from swarm_agent.core.objects.labels.http_routes import TaskListener
 from swarm_agent.core.objects.labels.options import PreStart, wants_discovery
+from swarm_agent.core.objects.labels.secret_env import SecretVariables
 from swarm_agent.core.objects.spec.specs import (
     ClusterSpec,
     ConfigSpec,
@@ -326,6 +327,7 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     devices: tuple[DeviceMapping, ...] = ()
     privileged: bool = False
     host_pid: bool = False
+    secret_env: SecretVariables = ()  # with the full names of the secrets
     http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all
     has_run: bool = False  # set when a task that ran is deleted; the only field that changes
     isolated: bool = False  # only as it is sent to the nodes of a rehearsal

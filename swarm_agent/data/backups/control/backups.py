@@ -184,7 +184,9 @@ def _find_source(service: Service, mount: Mount) -> tuple[str, ContainerSpec]:
     """Return a mount's source in the service's container, and that container."""
     container = defaults.container(complete_spec(service).task_template)
     source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
-    return source or "", container
+    # Their values are unknown here, but the method can depend on whether one is set.
+    from_secrets = (f"{name}=secret" for name, _ in options(service.spec.labels).secret_env)
+    return source or "", replace(container, env=(*(container.env or ()), *from_secrets))
 
 
 def choose_method(

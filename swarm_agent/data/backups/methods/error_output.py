@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_agent.core.objects.backup_credentials import redact
+from swarm_agent.core.objects.labels.secret_env import list_secret_variables
 from swarm_agent.core.objects.spec.contents import SECRETS_FOLDER
 from swarm_agent.core.objects.spec.hidden_values import hide_credentials
 
@@ -30,6 +31,7 @@ def hide_secrets(text: str, command: Sequence[str], container: Mapping[str, Any]
     sensitive = {name: value for name, value in variables.items() if _VARIABLE.search(name)}
     paths = {value for name, value in sensitive.items() if name.endswith("_FILE")}
     values = [
+        *(variables.get(name, "") for name in list_secret_variables(container["Config"])),
         *(value for value in sensitive.values() if value not in paths),
         *map("".join, _ARGUMENT.findall(" ".join(command))),
         *_read_secrets(container.get("Mounts") or (), paths),

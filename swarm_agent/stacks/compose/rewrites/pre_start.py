@@ -7,8 +7,10 @@ The service's time limit applies to each step. The service keeps it only if it i
 
 from __future__ import annotations
 
+import contextlib
 from functools import partial
 
+from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec.specs import STEP_LABEL
 from swarm_agent.core.objects.volumes import TEMPLATED
@@ -121,4 +123,8 @@ def _build_job(service: YamlNode, step: YamlNode) -> YamlNode:
     fields["deploy"] = at({"mode": at("replicated-job"), "placement": service.get("deploy").get("placement")})
     if limit := service.get("deploy").get("labels").mapping.get(_LIMIT):
         fields["deploy"] = fields["deploy"].put(("labels", _LIMIT), limit)
+    if variables := service.get("deploy").get("labels").mapping.get(secret_env.LABEL):
+        with contextlib.suppress(ValueError):  # the service is refused for it
+            if kept := secret_env.remove_entries(str(variables.value), step.get("environment").mapping):
+                fields["deploy"] = fields["deploy"].put(("labels", secret_env.LABEL), at(kept))
     return at({**fields, "restart": at("no")})

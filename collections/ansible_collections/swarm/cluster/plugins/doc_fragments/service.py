@@ -28,6 +28,11 @@ options:
       - Files on the host with lines of V(NAME=VALUE). Variables in O(env) take precedence, and so do those in later files.
     type: list
     elements: path
+  secret_env:
+    description:
+      - Environment variables whose values come from secrets, as a mapping from each variable to the name of one of O(secrets).
+      - A value is the secret's content without trailing newlines. It is not in the service's specification, but the node's engine stores it.
+    type: dict
   labels:
     description: Labels of the service.
     type: dict

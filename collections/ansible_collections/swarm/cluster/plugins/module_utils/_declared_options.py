@@ -13,7 +13,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _exclusive, _port_addresses, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _exclusive,
+    _port_addresses,
+    _secret_env,
+    _service,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply
 from ansible_collections.swarm.cluster.plugins.module_utils._content_versions import (
     DECLARED_LABEL,
@@ -31,6 +36,7 @@ _RESOURCES = "cpus=NanoCPUs memory=MemoryBytes"
 # The option that has suboptions, the section of the spec, and the options with their fields if these differ.
 _SECTIONS = (
     ("", "", "labels"),
+    ("", "Labels", f"secret_env={_secret_env.LABEL}"),
     ("", "Mode.Replicated", "replicas"),
     ("", "Mode.ReplicatedJob", "replicas=TotalCompletions max_concurrent"),
     ("", "EndpointSpec", "publish=Ports endpoint_mode=Mode"),
@@ -96,7 +102,8 @@ def _read_field(spec: Json, path: Path) -> Any:
     if path != ("Labels",):
         return value
     labels = remove_own_labels(value or {})  # these and the next belong to other options
-    return {name: text for name, text in labels.items() if name != _port_addresses.LABEL} or None
+    others = (_port_addresses.LABEL, _secret_env.LABEL)
+    return {name: text for name, text in labels.items() if name not in others} or None
 
 
 def select_declared(options: set[str], declared: set[str] | None) -> set[str]:

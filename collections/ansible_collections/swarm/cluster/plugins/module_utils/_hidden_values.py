@@ -25,6 +25,7 @@ _PER_VOLUME = f"{_BACKUP}per-volume"
 # A test keeps these equal to the labels that objects/labels/declarations.py declares as secret.
 SECRET_LABELS = ("swarm-agent.pre-start", f"{_BACKUP}command", f"{_BACKUP}restore-command", _PER_VOLUME)
 
+_ONLY_NAMES = ("Constraints", "Labels.swarm-agent.secret-env")  # their KEY=TEXT is no credential
 _SECRET_PATH = re.compile(
     r"ContainerSpec\.(?:Command|Args|Healthcheck\.Test)$"
     r"|(?:(?:LogDriver|DriverConfig)\.Options|DriverOpts)\."
@@ -125,7 +126,7 @@ def _hide(path: str, value: Any, other: Any, marker: str) -> Any:
         return _hide_label(label, value, other, marker)
     if _SECRET_PATH.search(path):
         return HIDDEN if value == other else marker
-    if not isinstance(value, str) or path.endswith("Constraints"):
+    if not isinstance(value, str) or path.endswith(_ONLY_NAMES):
         return value
     is_only_difference = (
         isinstance(other, str) and value != other and hide_credentials(value) == hide_credentials(other)

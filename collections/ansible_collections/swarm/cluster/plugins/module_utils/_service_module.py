@@ -29,6 +29,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _port_addresses,
     _preview,
     _revisions,
+    _secret_env,
     _service,
     _service_options,
     _succession,
@@ -453,6 +454,7 @@ class ServiceModule:
             return ""
         wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
         previous, spec = (_declared_options.write(one, None) for one in (previous, service["Spec"]))
+        wanted = _secret_env.assign_label(wanted, self.params["secret_env"], spec)
         wanted = self.complete(_port_addresses.assign_label(wanted, self.params["publish"], spec), spec)[0]
         differing = _service.without_live_count(spec, _compare.difference(spec, wanted))
         # The previous spec shows that a value was applied, but stays as it is if a service is scaled
@@ -477,6 +479,7 @@ class ServiceModule:
         found = _port_addresses.assign_label(
             _service.assignments(self.params, self.ids()), self.params["publish"], before
         )
+        found = _secret_env.assign_label(found, self.params["secret_env"], before)
         image, resolve = self.params["image"], self.params["resolve_image"]
         if image is None or "@" in image or resolve == "never":
             return found
@@ -619,6 +622,7 @@ def _make_exclusive(params: Json) -> Json:
         mode=params["mode"] or "replicated",
         labels=params["labels"] or {},
         publish=params["publish"] or [],
+        secret_env=params["secret_env"] or {},
     )
 
 

@@ -36,6 +36,7 @@ SPEC = {
     "args": {"type": "list", "elements": "str"},
     "env": {"type": "raw"},
     "env_files": {"type": "list", "elements": "path"},
+    "secret_env": {"type": "dict", "no_log": False},
     "labels": {"type": "dict"},
     "container_labels": {"type": "dict"},
     "mode": {"type": "str", "choices": ["replicated", "global", "replicated-job", "global-job"]},

@@ -69,7 +69,7 @@ def test_client_logs_in_and_follows_a_rotation(stack):  # noqa: F811
 
     shown += deploy(stack, SECOND)
     assert query(stack, "select count(*) from orders") == "100"
-    assert host.ctl("run", "shop_web", "--", *PSQL, "select 2", "postgres").strip() == "2"
+    assert host.ctl("run", "shop_web", "--", *PSQL, "select current_user", "postgres") == "app\n"
     refused = host.run_ctl("run", "-e", "PGPASSWORD=wrong", "shop_web", "--", *PSQL, "select 2", "postgres")
     assert "password authentication failed" in refused.stderr
 

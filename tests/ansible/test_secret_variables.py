@@ -3,9 +3,12 @@
 import functools
 
 from swarm_agent.core.objects.labels.secret_env import LABEL
+from tests.ansible import test_check_mode
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_secret_env import list_variables
+
+swarm = test_check_mode.swarm  # a fixture
 
 COMMON = {"name": "x", "image": "a", "wait": False, "resolve_image": "never"}
 
@@ -64,3 +67,20 @@ async def test_mistakes_are_refused(modules, run):
         for check in (True, False):
             assert error in (await run(check=check, **options))["msg"]
     assert list_variables(modules, "x") == ["A=hunter2"]
+
+
+def test_check_mode_accepts_a_secret_that_an_earlier_task_would_create(swarm):
+    swarm.run("swarm_secret", name="old", data="a")
+    secrets = [{"secret_name": "old"}, {"secret_name": "key"}]
+    service = {**COMMON, "image": "web:1", "secrets": secrets, "secret_env": {"A": "key", "B": "old"}}
+    web = {"image": "web:1", "secrets": ["key"], "deploy": {"labels": {LABEL: "A=key"}}}
+    project = {"services": {"web": web}, "secrets": {"key": {"external": True}}}
+    tasks = {
+        "key": ("secret", {"name": "key", "data": "a"}),
+        "x": ("service", service),
+        "shop": ("stack", {"name": "shop", "compose": [project], "resolve_image": "never"}),
+    }
+    results = test_check_mode.run_play(swarm, tasks, check=True)
+    assert [(one["changed"], one["msg"] if one["failed"] else "") for one in results.values()] == [
+        (True, "")
+    ] * 3

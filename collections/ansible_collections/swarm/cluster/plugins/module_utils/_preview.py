@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, unquote
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _conflicts
+from ansible_collections.swarm.cluster.plugins.module_utils import _conflicts, _secret_env
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply
 from ansible_collections.swarm.cluster.plugins.module_utils._content_versions import (
@@ -261,6 +261,7 @@ class PreviewClient(Client):
                 if not self.would_create(kind.lower(), one[f"{kind}Name"])
             ]
             kept.append(Assignment(path, stored))
+        kept.append(_secret_env.omit_secrets(spec, lambda name: self.would_create("secret", name)))
         spec = CurrentVersions(self).remove_future(spec)
         return dict(apply(spec, [one for one in kept if not one.holds(spec)]))
 

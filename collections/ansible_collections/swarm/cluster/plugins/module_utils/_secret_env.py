@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment
@@ -30,3 +31,18 @@ def assign_label(
     if labels and value:
         return [Assignment(one.path, {**one.value, LABEL: value}) if one is labels else one for one in found]
     return found if labels or value == stored else [*found, Assignment(("Labels", LABEL), value)]
+
+
+def omit_secrets(spec: dict[str, Any], is_omitted: Callable[[str], bool]) -> Assignment:
+    """Return the label without the variables of some secrets, for a dry run that leaves those out."""
+    labels, container = spec.get("Labels") or {}, spec["TaskTemplate"].get("ContainerSpec") or {}
+    prefix = f"{labels.get('com.docker.stack.namespace')}_"
+    names = {
+        name
+        for one in container.get("Secrets") or ()
+        if is_omitted(one["SecretName"])
+        for name in (one["SecretName"], one["SecretName"].removeprefix(prefix), one["File"]["Name"])
+    }
+    entries = re.split("[,\n]", labels.get(LABEL, ""))
+    kept = [entry for entry in entries if entry.partition("=")[2].strip() not in names]
+    return Assignment(("Labels", LABEL), ",".join(kept) or None)

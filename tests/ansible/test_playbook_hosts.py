@@ -27,6 +27,11 @@ def test_empty_inventory_is_rejected(tmp_path, name):
     assert (code, "the inventory has no host in the groups" in output) == (2, True), output
 
 
+def test_empty_inventory_is_rejected_under_a_limit(tmp_path):
+    code, output = run(tmp_path, "site", {}, "--limit=m1")
+    assert (code != 0, "the inventory has no host: check" in output) == (True, True), output
+
+
 def test_removal_without_a_manager_stops_before_any_host_is_changed(tmp_path):
     groups = {"managers": ["m1"], "workers": ["w1"]}
     code, output = run(tmp_path, "scale", groups, "--limit=w1", "--extra-vars=cluster_remove=w2")

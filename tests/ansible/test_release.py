@@ -33,6 +33,28 @@ def test_preview_uses_a_manager_within_the_limit(tmp_path):
     assert run.calls[-1][2] == {"new_swarm": False, "_ansible_check_mode": True}
 
 
+@pytest.mark.parametrize("host", ["worker-1", pytest.param("gone", marks=LONG)])
+def test_release_without_a_manager_within_the_limit_fails(tmp_path, host):
+    run = release(tmp_path, ["m1", "gone swarm_node_state=absent"], f"--limit={host}")
+    assert (run.code, run.calls, "add m1 to --limit" in run.output) == (2, [], True)
+
+
+@LONG
+def test_own_plays_with_the_tag_need_no_manager_if_there_are_no_lists(tmp_path):
+    hosts = "[managers]\nm1\n[workers]\nworker-1"
+    run = run_playbook(tmp_path, hosts, "swarm.cluster.site", "--tags=workloads", "--limit=worker-1")
+    assert (run.code, run.calls) == (0, [])
+
+
+@LONG
+@pytest.mark.parametrize(("connection", "code"), [("local", 0), ("ssh", 2)])
+def test_only_hosts_that_are_reached_over_ssh_need_their_key(tmp_path, connection, code):
+    key = f"ansible_ssh_private_key_file={tmp_path}/missing"
+    # Only m1 is contacted.
+    run = release(tmp_path, ["m1 ansible_connection=ssh", f"m2 {key}"], f"--connection={connection}")
+    assert (run.code, "(of m2) does not exist" in run.output) == (code, bool(code))
+
+
 def test_unfit_managers_are_passed_over(tmp_path):
     unfit = ["hung", "stopped", "leaderless", "blank", "worker", "guest", "skewed", "unprivileged"]
     run = release(tmp_path, ["dead", *unfit, "m1", "m2"])

@@ -1,11 +1,14 @@
 ---
 # Ansible exits with 0 if a play matches no host. This one then still runs, on localhost, and fails.
+# If the inventory is empty, --limit excludes localhost too, so the pattern itself fails.
 - name: Check the run
   # The first play cannot read the groups' names from the inventory. Its task connects to no host, but is
   # reported for the first one, so likely managers come first.
   hosts: >-
     {{ q('swarm.cluster.swarm_group', 'managers', errors='ignore') | select('in', groups) | list
-       + groups | select('search', 'managers$') | list + ['all', 'localhost'] }}
+       + groups | select('search', 'managers$') | list + ['all', 'localhost']
+       if groups['all'] or ansible_limit is not defined
+       else undef('the inventory has no host: check --inventory') }}
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:

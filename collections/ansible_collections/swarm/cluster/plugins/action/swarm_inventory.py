@@ -10,11 +10,13 @@ import json
 import re
 from pathlib import Path
 
+from ansible import context
 from ansible.errors import AnsibleError, AnsiblePromptInterrupt, AnsiblePromptNoninteractive
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
+from ansible_collections.swarm.cluster.plugins.action.swarm_scope import select_scope
 from ansible_collections.swarm.cluster.plugins.module_utils import _units
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import is_automated
@@ -34,7 +36,7 @@ LOSSY = {
     "swarm_prune_workloads",
     "swarm_remove_unlisted_after",
 }
-NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens")
+NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens", "site --tags workloads")
 
 
 def check_variables(templar, hostvars, hosts, labelled=()):
@@ -325,7 +327,9 @@ class ActionModule(ActionBase):
         found += problems + check.check_gathered()
         used = set().union(*(hostvars[host] for host in (*hosts, *leaving)))
         warnings += list_ignored_files(task_vars.get("ansible_inventory_sources") or (), groups, used)
-        keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
+        # ansible-pull sets --connection local, on a machine that has no key for the hosts.
+        remote = [host for host in hosts if (self._own(hostvars[host], "ansible_connection") or context.CLIARGS.get("connection")) != "local"]
+        keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in remote}
         found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
         warning = even_managers(len(groups.get(managers, ())))
         if warning:
@@ -381,9 +385,10 @@ class ActionModule(ActionBase):
         if found:
             found[0] = "invalid inventory: " + found[0]
         left_out = [host for host in selected if host in leaving]
-        is_removal = left_out and playbook in ("site", "scale") and not removes
+        is_release = playbook == "site" and self._is_release(task_vars, [play, *map(hostvars.raw_get, groups.get(names.managers, ()))])
+        is_removal = left_out and playbook in ("site", "scale") and not removes and not is_release
         if not found and not is_removal:
-            found = find_host_problems(playbook, groups, selected, removes, step, names)
+            found = find_host_problems("site --tags workloads" if is_release else playbook, groups, selected, removes, step, names)
             if found and left_out:
                 found.append("it leaves out %s, whose swarm_node_state is absent or lost" % ", ".join(left_out))
         known = load_playbook_options()
@@ -396,6 +401,12 @@ class ActionModule(ActionBase):
         found += own_variables.list_misspelt_groups(set(variables).difference(allowed))
         found += run_facts.list_cache_problems(task_vars)
         return {**checked, "problems": list(dict.fromkeys(found)), "warnings": list(dict.fromkeys(warnings))}
+
+    def _is_release(self, task_vars, sources):
+        """Whether the tags select only the workloads, and any of the variables in ``sources`` declare some."""
+        of_import = set(self._task.get_play().tags) - {"always"}  # site.yml gives that tag to this play
+        scope = select_scope(task_vars["ansible_run_tags"], task_vars["ansible_skip_tags"], of_import)
+        return scope == "workloads" and any(name in own for own in sources for name in workload_variables.VARIABLES)
 
     def _compare_managers(self, managers, hostvars):
         def evaluate(host, name):

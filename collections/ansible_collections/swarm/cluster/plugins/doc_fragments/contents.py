@@ -29,7 +29,7 @@ options:
     type: path
   labels:
     description:
-      - Labels. They replace the existing ones; if omitted, those are left unchanged.
+      - Labels. They replace the existing ones, except that of a stack; if omitted, those are left unchanged.
     type: dict
   force:
     description:

@@ -34,10 +34,12 @@ options:
       - A value is the secret's content without trailing newlines. It is not in the service's specification, but the node's engine stores it.
     type: dict
   labels:
-    description: Labels of the service.
+    description:
+      - Labels of the service. Those that record its stack, a maintenance or a migration stay.
+      - The task fails if it would remove another C(swarm-agent) label from a stack's service, unless O(exclusive=true).
     type: dict
   container_labels:
-    description: Labels of its containers.
+    description: Labels of its containers. That of its stack stays.
     type: dict
   mode:
     description:

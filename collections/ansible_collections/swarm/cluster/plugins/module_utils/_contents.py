@@ -7,7 +7,7 @@ import base64
 import binascii
 import hashlib
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _missing, _numbered_contents, _outcome, _ownership
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _kept_labels, _missing, _numbered_contents, _outcome, _ownership
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_CONTENT_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -107,11 +107,13 @@ class ContentModule:
         row = self.find()
         if row is None:
             return self.create(data, labels or {})
+        kept = _kept_labels.select(row["Spec"].get("Labels"))
+        labels = None if labels is None else {**kept, **labels}
         driver = (row["Spec"].get("Templating") or {}).get("Name")
         if self.params["template_driver"] is not None and self.params["template_driver"] != driver:
             if self.params["force"] and data is not None:
                 self.client.remove("/%ss/%s" % (self.kind, row["ID"]), self.module)
-                return self.create(data, labels or {}) if self.client.sees_own_changes else self.result([self.kind], None, 1)
+                return self.create(data, labels or kept) if self.client.sees_own_changes else self.result([self.kind], None, 1)
             raise Invalid(
                 "template_driver",
                 "cannot be changed: %s %s has %s. Remove it first (state: absent), or set force and data" % (self.kind, self.name, driver or "none"),

@@ -7,14 +7,17 @@ differently, and another spelling may replace the tasks.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _content_versions, _hidden_values, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _content_versions,
+    _hidden_values,
+    _kept_labels,
+    _service,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, plain
-from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import PIN_LABEL
 
 Json = dict[str, Any]
 Path = tuple[str, ...]
@@ -27,16 +30,6 @@ _CONSTRAINTS = (*_TEMPLATE, "Placement", "Constraints")
 _PLATFORMS = (*_TEMPLATE, "Placement", "Platforms")
 _COUNTS = (("Mode", "Replicated", "Replicas"), ("Mode", "ReplicatedJob", "TotalCompletions"))
 _MAPS = (_LABELS, (*_CONTAINER, "Labels"), (*_CONTAINER, "Sysctls"))
-
-_MIGRATION_LABEL = "swarm-agent-migration"  # in JSON, what a migration has restricted
-# Written by maintenance, a migration or a stack deployment.
-_KEPT_LABELS = (
-    PIN_LABEL,
-    _MIGRATION_LABEL,
-    "swarm-agent.publish.handover",
-    "com.docker.stack.namespace",
-    "com.docker.stack.image",
-)
 
 # Fields that a reset sets to this value, because the API reads a missing one differently.
 _STATED_DEFAULTS: dict[Path, Any] = {
@@ -101,21 +94,17 @@ def complete(
 
     The paths include the entries that a stated list or map lacks.
     """
-    wanted = {one.path: one for one in stated}
-    for path, kept in _find_kept(before, version_labels).items():
-        old = wanted.get(path)
-        if isinstance(kept, dict):
-            wanted[path] = Assignment(path, {**kept, **(old.value if old else {})})
-        else:
-            value = [*(old.value if old else ()), *kept]
-            wanted[path] = Assignment(path, list(dict.fromkeys(value)), parts.constraints)
+    wanted = {one.path: one for one in _kept_labels.keep(stated, before, is_whole=True)}
+    if version_labels:
+        given = wanted[_LABELS].value if _LABELS in wanted else {}
+        wanted[_LABELS] = Assignment(_LABELS, {**version_labels, **given})
     omitted = []
     for path, one in wanted.items():
         if lost := _list_lost_entries(one, before):
             omitted += [".".join((*path, name)) for name in lost]
             wanted[path] = Assignment(path, one.value)  # its own comparison may ignore the difference
     spared = [("Name",), (*_TEMPLATE, "ForceUpdate"), *(_COUNTS if keeps_count else ())]
-    if "Replicas" in _read_migration(before):
+    if "Replicas" in _kept_labels.read_migration(before):
         spared += [*_COUNTS, (*_TEMPLATE, "Placement", "MaxReplicas")]
     if wanted[_IMAGE].holds(before):
         spared.append(_PLATFORMS)
@@ -128,30 +117,6 @@ def complete(
         if one.path not in wanted and not is_default(one.path, one.now(bare))
     ]
     return found, sorted(omitted)
-
-
-def _find_kept(before: Json, version_labels: dict[str, str]) -> dict[Path, Any]:
-    """Return the entries that stay in their map or list although no option states them."""
-
-    def read(path: Path) -> Any:
-        return Assignment(path, None).now(before) or {}
-
-    kept: dict[Path, Any] = {
-        path: {name: value for name, value in read(path).items() if name in _KEPT_LABELS}
-        for path in (_LABELS, (*_CONTAINER, "Labels"))
-    }
-    own = (*_read_migration(before).get("Added", ()), f"node.id=={kept[_LABELS].get(PIN_LABEL)}")
-    kept[_CONSTRAINTS] = [one for one in read(_CONSTRAINTS) if one in own]
-    kept[_LABELS].update(version_labels)
-    return {path: entries for path, entries in kept.items() if entries}
-
-
-def _read_migration(spec: Json) -> Json:
-    try:
-        found = json.loads((spec.get("Labels") or {}).get(_MIGRATION_LABEL, ""))
-    except ValueError:
-        return {}
-    return found if isinstance(found, dict) else {}
 
 
 def _list_lost_entries(wanted: Assignment, before: Json) -> list[str]:

@@ -9,6 +9,7 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _compare,
+    _kept_labels,
     _preview,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
@@ -120,6 +121,7 @@ class NetworkModule:
             return self.absent(network)
         if network is None:
             return self.create(wanted, {}, wanted)
+        wanted = _kept_labels.keep(wanted, network)
         changed = _compare.difference(network, wanted)
         if not changed:
             return {
@@ -137,7 +139,7 @@ class NetworkModule:
             )
         self.client.remove("/networks/" + network["Id"], self.module)
         try:
-            return self.create(wanted, network, changed)
+            return self.create(_kept_labels.keep_stack(wanted, network), network, changed)
         except ApiError as error:
             if self.module.check_mode:
                 raise

@@ -23,6 +23,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _failed_jobs,
     _filled_values,
     _hidden_values,
+    _kept_labels,
     _kept_volumes,
     _logins,
     _missing,
@@ -235,6 +236,8 @@ class ServiceModule:
         wanted, reset = self.complete(self.wanted(before), before)
         changed = self.list_changes(wanted, before, declared)
         after = _service.complete(before, _compare.apply(before, changed))
+        if self.params["labels"] is not None and not self.params["exclusive"]:
+            _kept_labels.check_settings(before.get("Labels") or {}, after.get("Labels") or {})
         if self.params["force_update"]:
             template = after.setdefault("TaskTemplate", {})
             template["ForceUpdate"] = (template.get("ForceUpdate") or 0) + 1
@@ -312,7 +315,8 @@ class ServiceModule:
         if self.params["image"] is None:
             raise Invalid("image", f"service {self.name} does not exist yet, and creating it needs an image")
         base = _service.new_spec(self.name, self.params)
-        wanted = self.complete(self.wanted(base), base, is_new=True)[0]
+        stated = _kept_labels.keep_stack(self.wanted(base), replaces or {})
+        wanted = self.complete(stated, base, is_new=True)[0]
         spec = self.created = _service.complete(base, _compare.apply(base, wanted))
         result = {
             "changed": True,
@@ -497,7 +501,7 @@ class ServiceModule:
         self, wanted: list[Any], before: Json, *, is_new: bool = False
     ) -> tuple[list[Any], list[str]]:
         """The stated assignments with those that follow from them, and the paths that are reset."""
-        wanted = self.add_defaults(wanted, before, is_new=is_new)
+        wanted = self.add_defaults(_kept_labels.keep(wanted, before), before, is_new=is_new)
         return (
             self.add_omitted(wanted, before)
             if self.params["exclusive"]

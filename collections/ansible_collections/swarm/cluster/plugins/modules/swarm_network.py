@@ -95,7 +95,7 @@ options:
     type: str
   labels:
     description:
-      - Labels.
+      - Labels. A network of a stack stays in that stack.
     type: dict
   force:
     description:

@@ -49,7 +49,7 @@ options:
     type: dict
   labels_mode:
     description:
-      - V(merge) keeps labels that are not in O(labels), V(replace) removes them.
+      - V(merge) keeps labels that are not in O(labels), V(replace) removes them, except the records of a maintenance or a migration.
     type: str
     choices: [merge, replace]
     default: merge
@@ -115,7 +115,7 @@ awaited:
 
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _maintenance, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _kept_labels, _maintenance, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
@@ -163,7 +163,7 @@ class NodeModule:
             if self.params[option] is not None
         ]
         if labels is not None:
-            gone = set(spec.get("Labels") or ()) - {*labels, *self.params["keep_labels"]} if self.params["labels_mode"] == "replace" else ()
+            gone = set(spec.get("Labels") or ()) - {*labels, *self.params["keep_labels"], *_kept_labels.OF_NODE} if self.params["labels_mode"] == "replace" else ()
             # A label may have an empty value, which is not the same as no label.
             found += [_compare.Assignment(("Labels", key), value, lambda v: v) for key, value in sorted(labels.items())]
             found += [_compare.Assignment(("Labels", key), None, lambda v: v) for key in sorted(gone)]

@@ -99,7 +99,7 @@ options:
     version_added: 0.6.0
   labels:
     description:
-      - Labels of the swarm. They replace the existing ones, except those that begin with C(swarm-agent.).
+      - Labels of the swarm. They replace the existing ones, except those that begin with C(swarm-agent).
     type: dict
   node_cert_expiry:
     description:
@@ -313,7 +313,7 @@ def wanted(params, labels=None):
     if params["labels"] is not None or params["backup_targets"] is not None:
         stated = dict(labels or {})
         if params["labels"] is not None:
-            kept = {label: value for label, value in stated.items() if label.startswith("swarm-agent.")}
+            kept = {label: value for label, value in stated.items() if label.startswith("swarm-agent")}
             stated = dict(kept, **text_map(params["labels"], "labels"))
         if params["backup_targets"] is not None:
             kept = {label: value for label, value in stated.items() if not label.startswith(TARGET)}

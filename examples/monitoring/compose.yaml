@@ -8,7 +8,6 @@ services:
   prometheus:
     image: ${IMAGE_PREFIX:-}prom/prometheus:v2.53.0
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
-    restart: always
     configs:
       - {source: settings, target: /etc/prometheus/prometheus.yml}
       - {source: rules, target: /etc/prometheus/alerts.yml}

@@ -20,7 +20,6 @@ services:
     command: python3 notes.py serve
     deploy:
       replicas: 3
-      update_config: {order: start-first}
       labels:
         swarm-agent.http.hosts: ${DOMAIN:?write it into .env}
         swarm-agent.http.port: "8000"
@@ -52,7 +51,6 @@ services:
     healthcheck:
       test: pg_isready -h 127.0.0.1 -U postgres
       interval: 5s
-      start_period: 2m
 
 volumes:
   data:

@@ -10,10 +10,11 @@ from tests.operations.on_services import DEPLOY, issue_key
 from tests.operations.probes import POSTGRES_IMAGE
 
 SECRETS = ("s3.env", "volumes.password", "state.password", "token")
-# The release's own example builds only with buildx. The operation ``defaults`` adds the deleted line again.
+# The release's own example builds only with buildx. That release needs the two added settings.
 COPY_EXAMPLE = (
     f"cp -r '{ROOT}'/examples/notes/. '{ROOT}'/tests/operations/compose.override.yaml .; "
-    "sed -i /^x-swarm-defaults/d compose.yaml"
+    "sed -i -e '/replicas: 3/a \\      update_config: {order: start-first}' "
+    "-e '/interval: 5s/a \\      start_period: 2m' compose.yaml"
 )
 
 

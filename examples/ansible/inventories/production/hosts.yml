@@ -7,5 +7,4 @@ managers:
 workers:
   hosts:
     worker-1.example.org:
-      swarm_node_labels: {db: "true"}
     worker-2.example.org:

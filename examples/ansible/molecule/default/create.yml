@@ -13,8 +13,6 @@
             groups: [managers]
           - name: worker
             groups: [workers]
-            vars:
-              swarm_node_labels: {db: "true"}
         base_image: "{{ test_hosts_base_image }}"
         subnet: "{{ test_hosts_subnet | default(omit) }}"
         network: "{{ test_hosts_network | default(omit) }}"

@@ -79,7 +79,6 @@ options:
     description:
       - A name for the source of O(identities). The identities and SSH keys that it has listed earlier and no
         longer lists are suspended until they return. Those of other owners stay, as do those added by hand.
-      - Below feature level 15, unlisted identities stay with a warning, and unlisted SSH keys are removed.
     type: str
     version_added: 0.13.0
 author:

@@ -160,8 +160,6 @@ EXAMPLES = r"""
         source: db-data
         target: /var/lib/postgresql/data
     networks: [backend]
-    labels:
-      swarm-agent.volume-affinity: require
 
 - name: Serve a site over HTTPS from the hosts in swarm_proxies
   swarm.cluster.swarm_service:

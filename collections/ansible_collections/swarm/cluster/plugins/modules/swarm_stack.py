@@ -320,8 +320,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_stack:
     name: wiki
     compose:
-      - x-swarm-defaults: recommended
-        services:
+      - services:
           web:
             image: registry.example.org/wiki:2.3
             volumes: ["pages:/data"]
@@ -338,7 +337,7 @@ EXAMPLES = r"""
           wiki-key:
             external: true
 
-- name: Deploy the newest image of every tag, also for services with data
+- name: Deploy the newest image of every tag, also for databases
   swarm.cluster.swarm_stack:
     name: shop
     compose:

@@ -3,8 +3,8 @@
 # the agent shipped with the collection.
 swarm_agent_source: ""
 
-# The only version that may be installed: a release, such as 0.12.0, or a build as swarmctl shows it, such as
-# 0.12.0+23171ab44d44. A run that would install another one stops before any change. Empty allows any.
+# The only version that may be installed: a release, such as 0.13.0, or a build as swarmctl shows it, such as
+# 0.13.0+23171ab44d44. A run that would install another one stops before any change. Empty allows any.
 swarm_agent_version: ""
 
 # Directory on the controller with pre-downloaded wheels and the portable Python, for offline installation.

@@ -15,11 +15,11 @@ argument_specs:
         default: ""
       swarm_agent_version:
         description: >-
-          The only version that may be installed, as a release such as V(0.12.0), or as a build such as
-          V(0.12.0+23171ab44d44). A run that would install another one stops before any change. Empty allows any.
+          The only version that may be installed, as a release such as V(0.13.0), or as a build such as
+          V(0.13.0+23171ab44d44). A run that would install another one stops before any change. Empty allows any.
         type: str
         default: ""
-        version_added: 0.12.0
+        version_added: 0.13.0
       swarm_agent_wheels:
         description: Directory on the controller with pre-downloaded wheels and the portable Python, for offline installation.
         type: str

@@ -28,7 +28,7 @@ services:
       interval: 5s
     deploy:
       replicas: 3
-      update_config: {parallelism: 1, delay: 10s, order: start-first}
+      update_config: {delay: 10s, order: start-first}
       labels:
         - traefik.enable=true
         - traefik.http.routers.app.rule=Host(`app.test`)
@@ -47,10 +47,6 @@ services:
       interval: 10s
       timeout: 10s
       retries: 10
-    deploy:
-      placement:
-        # The volume is local to one node.
-        constraints: [node.labels.db == true]
 
   prometheus:
     image: ${IMAGE_PREFIX:-}prom/prometheus:v2.53.0

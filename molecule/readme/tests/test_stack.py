@@ -84,9 +84,12 @@ def test_prometheus_discovers_tasks_nodes_and_services(hosts, swarm):
     expect("dropped", "discovered-only", "__meta_dockerswarm_service_name", services)
 
 
-def test_postgres_accepts_the_secret_from_another_host(docker):
+def test_postgres_accepts_the_secret_from_another_host(docker, hosts, swarm):
+    via = next(number for number in HOSTS if hosts.name(number) not in swarm.running(1, "shop_db"))
     client = ("run", "--rm", "--network=shop_back", f"--env=PGPASSWORD={PASSWORD}", f"{REGISTRY}/postgres:15")
-    assert docker(*client, "psql", "--host=db", "--username=postgres", "-Atc", "select 6 * 7", via=2) == "42"
+    assert (
+        docker(*client, "psql", "--host=db", "--username=postgres", "-Atc", "select 6 * 7", via=via) == "42"
+    )
 
 
 def test_update_with_lbswarm_loses_no_request(docker, hosts, swarm):

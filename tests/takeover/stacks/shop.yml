@@ -1,5 +1,5 @@
 ---
-# Overrides for examples/tutorial on Docker Swarm, which has no discovery socket.
+# Overrides for examples/tutorial on Docker Swarm, which has no discovery socket and keeps no task with its volume.
 version: "3.8"
 
 services:
@@ -8,6 +8,10 @@ services:
       labels: [swarm-agent-socket=swarm]
       placement:
         constraints: [node.role == manager]
+  db:
+    deploy:
+      placement:
+        constraints: [node.labels.db == true]
   prometheus:
     user: root
     deploy: *full-socket

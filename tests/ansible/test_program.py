@@ -53,13 +53,14 @@ def test_every_user_can_run_the_program_despite_a_strict_umask(install, tmp_path
     assert [path for path in (version, *version.rglob("*")) if not path.stat().st_mode & 0o004] == []
 
 
-def test_only_the_notification_process_imports_uncompiled_packages():
+def test_only_short_lived_processes_import_uncompiled_packages():
     """Users other than root cannot cache bytecode, so swarmctl would compile them at each start."""
     pattern = re.compile(
         rf"^ *(?:import|from) (?:{'|'.join(swarm_program.UNCOMPILED_PACKAGES)})\b", re.MULTILINE
     )
     sources = (ROOT / "swarm_agent").rglob("*.py")
-    assert [path.name for path in sources if pattern.search(path.read_text())] == ["transmit.py"]
+    importers = {path.name for path in sources if pattern.search(path.read_text())}
+    assert importers == {"dns_client.py", "transmit.py"}
 
 
 def remove_interpreter(venv):

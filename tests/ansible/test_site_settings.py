@@ -12,6 +12,7 @@ from tests.lib.own_roots import own_root
 pytestmark = pytest.mark.part("unit-long")
 SECRET = "hunter2"
 ACME = {"directory": "https://ca.invalid", "agree_to_terms": True, "eab_key_id": "a", "eab_hmac_key": SECRET}
+ACME |= {"dns_provider": "ddns", "dns_secret": "dns", "dns_names": ["*.a.test"], "dns_resolvers": ["::1"]}
 CALLS = [
     {"notification_urls": {"team": f"https://chat.invalid/{SECRET}"}},
     {"trusted_fronts": ["192.0.2.1"]},

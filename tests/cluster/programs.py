@@ -17,6 +17,7 @@ from devtools.hosts.shell import run
 PACKAGES = {
     "prometheus": "prometheus",
     "pebble": "pebble",
+    "knot": "knot libknot13 libdnssec9 libzscanner4 liblmdb0 liburcu8 libxdp1 libbpf1 libelf1 libcap-ng0",
     "resolvers": "musl-dev golang-1.19-go golang-1.19-src",
     "haproxy": "haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1",
     "haproxy-3.0": "haproxy liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libjemalloc2 libc6 "

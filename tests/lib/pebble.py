@@ -44,7 +44,7 @@ class QuietServer(http.server.ThreadingHTTPServer):
                 self.end_headers()
                 self.wfile.write(body)
 
-            do_POST = do_HEAD = do_GET  # noqa: N815
+            do_POST = do_PATCH = do_HEAD = do_GET  # noqa: N815
 
             def log_message(self, *_):
                 pass
@@ -105,12 +105,18 @@ class Front:
 
 
 class Pebble:
-    """Validates names at ``http_port``. ``config`` adds to Pebble's, such as certificateValidityPeriod."""
+    """Validates names at ``http_port``. ``config`` adds to Pebble's, such as certificateValidityPeriod.
 
-    def __init__(self, folder, address="127.0.0.1", *, http_port=80, dns_port=0, bad_nonces=5, **config):
+    ``resolver``: HOST:PORT of a DNS server that it asks instead of its own.
+    """
+
+    def __init__(
+        self, folder, address="127.0.0.1", *, http_port=80, dns_port=0, bad_nonces=5, resolver="", **config
+    ):
         self._folder, self._address, self._bad_nonces = folder, address, bad_nonces
         self._config = {"httpPort": http_port, "tlsPort": 1, **config}
         self._dns = f"{address}:{dns_port or find_free_port(address)}"
+        self._resolver = resolver or self._dns
         self._stack = contextlib.ExitStack()
 
     def __enter__(self):
@@ -146,7 +152,7 @@ class Pebble:
         off = [f"-{name}=" for name in ("http01", "https01", "tlsalpn01", "defaultIPv4", "defaultIPv6")]
         management = f"127.0.0.1:{self._dns_management}"
         self._run(programs / "pebble-challtestsrv", "-dns01", self._dns, "-management", management, *off)
-        self._run(programs / "pebble", "-config", self._folder / "pebble.json", "-dnsserver", self._dns)
+        self._run(programs / "pebble", "-config", self._folder / "pebble.json", "-dnsserver", self._resolver)
         for listening in (port, self._management, self._dns_management):
             self._wait_for(listening)
         serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -30,6 +30,7 @@ class SimAcme:
         self.failures = {}  # results by kind of job
         self.windows = {}
         self.holding = set()
+        self.published = set()  # the values of TXT records
 
     async def attach(self, cluster):
         for host in cluster.hosts.values():
@@ -58,6 +59,13 @@ class SimAcme:
         if isinstance(job, jobs.PlaceOrder):
             self.orders.append(job.host)
             return JobResult(account_url="account", order_url=f"order/{len(self.orders)}")
+        if isinstance(job, jobs.RemoveChallenge):
+            self.published.discard(job.dns.value)
+            return JobResult()
+        if job.dns is not None and job.order_url not in self.issued:
+            if not job.dns.value:
+                return JobResult(order_url=job.order_url, dns_value=f"challenge of {job.order_url}")
+            self.published.add(job.dns.value)
         if job.order_url not in self.issued:
             self.issued[job.order_url] = self._sign(job.host, ca.private_key(job.key))
         return JobResult(chain=self.issued[job.order_url])

@@ -30,7 +30,7 @@ from swarm_agent.access.identities import redaction
 from swarm_agent.access.policy.references import find_uploading_stack, list_certificates
 from swarm_agent.access.policy.release_rules import list_repositories
 from swarm_agent.core.objects.base import Record
-from swarm_agent.core.objects.labels.http_routes import list_claims
+from swarm_agent.core.objects.labels.http_routes import list_claims, to_wildcard
 from swarm_agent.core.objects.labels.options import ENCRYPTED, RECOMMENDED_DEFAULTS
 from swarm_agent.core.objects.labels.volume_options import STATE_SECRET, TARGET_PREFIX
 from swarm_agent.core.objects.registries import scopes
@@ -191,7 +191,11 @@ def _select_certificates(store: Store, services: list[Service]) -> Iterator[Reco
         yield replace(record, current=current, issuance=replace(record.issuance, order_key=b""))
     if (issuers := store.issuers) is not None:
         acme, root = issuers.acme, issuers.private
-        acme = acme and replace(acme, key=b"", settings=AcmeSettings(directory=acme.settings.directory))
+        if acme is not None:
+            covering = {*hosts, *map(to_wildcard, hosts)}
+            names = tuple(name for name in acme.settings.dns_names if name in covering)
+            settings = AcmeSettings(directory=acme.settings.directory, dns_names=names)
+            acme = replace(acme, key=b"", settings=settings)
         yield replace(issuers, acme=acme, private=root and replace(root, key=b""))
 
 

@@ -11,11 +11,11 @@ from swarm_agent.core.api import views
 from swarm_agent.core.objects.labels.http_routes import ACME, ANY_HOST, HttpRoute
 from swarm_agent.core.objects.samples import NodeSample, TrafficSample, sum_traffic
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
+from swarm_agent.core.objects.stored.certificate_records import DNS, SiteCertificate
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import Store
 from swarm_agent.https.certificates import rules
-from swarm_agent.https.certificates.sources import get_kind, select_source
+from swarm_agent.https.certificates.sources import get_kind, list_dns_records, select_source
 from swarm_agent.https.control.route_findings import list_problems
 
 CertificateState = Literal["pending", "valid", "expiring", "expired", "failed"]
@@ -26,8 +26,8 @@ class _Json(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 
 class SiteCertificateView(_Json, frozen=True):
-    """Source (acme, private or secret), Issuer and NotAfter describe the certificate that is served. Without
-    one, Source is where it will come from. NextAttemptAt is the time of the renewal or of the retry."""
+    """Source (acme, dns, private or secret), Issuer and NotAfter describe the certificate that is served.
+    Without one, Source is where it will come from. NextAttemptAt is the time of the renewal or the retry."""
 
     host: str
     state: CertificateState
@@ -100,6 +100,8 @@ def describe_certificates(store: Store, now: int) -> CertificatesView:
         paused_until = _format_time(acme.paused_until if now < acme.paused_until else 0)
         account = AcmeView(acme.settings.directory, acme.settings.email, paused_until, acme.error)
     hosts = sorted(host for host in store.services.keys("http-host") if host != ANY_HOST)
+    if acme is not None and acme.settings.dns_provider is not None:  # a deployer's store has none
+        hosts[:0] = [one for one in list_dns_records(store) if one.removeprefix(f"{DNS}:") not in hosts]
     certificates = [describe_certificate(store, host, now) for host in hosts]
     return CertificatesView(account, root.certificate.decode() if root is not None else "", certificates)
 
@@ -116,16 +118,19 @@ def describe_certificate(store: Store, host: str, now: int) -> SiteCertificateVi
     else:
         codes = [problem.code for problem in list_problems(record, now)]
         state = "expiring" if "ROUTE_CERTIFICATE_EXPIRING" in codes else "valid"
-    account = store.issuers.acme if store.issuers is not None and source.kind == ACME else None
+    account = store.issuers.acme if store.issuers is not None and source.kind in (ACME, DNS) else None
     next_at = record.renew_at if current is not None and current.source == source.id else 0
     next_at = max(next_at, rules.compute_attempt_time(record, source, account, now))
     error = record.error
     if not error and account is not None and current is None and now < account.paused_until:
         error = account.error
+    original = store.certificates.get(source.id if source.kind == DNS else host) or record
+    error = error or next((one.error for one in original.challenges if one.error), "")
+    kind = get_kind(current.source) if current is not None else source.kind
     return SiteCertificateView(
-        host,
+        record.name,
         state,
-        get_kind(current.source) if current is not None else source.kind,
+        DNS if source.provider is not None else kind,
         current.issuer if current is not None else "",
         _format_time(current.not_after if current is not None else 0),
         _format_time(next_at if now < next_at and not source.error else 0),

@@ -11,6 +11,7 @@ from swarm_agent.core.objects.commands import ConfigureAcme, ConfigureFronts, Re
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.http_routes import ANY_HOST, SECRET
 from swarm_agent.core.objects.stored.certificate_records import (
+    DNS,
     ISSUERS_ID,
     CertificateIssuers,
     SiteCertificate,
@@ -19,12 +20,12 @@ from swarm_agent.core.objects.stored.certificate_records import (
 from swarm_agent.core.store import Group, Put, rehearsal
 from swarm_agent.https.api.certificate_views import AcmeChangedView, FrontsChangedView
 from swarm_agent.https.certificates import outcomes, settings
-from swarm_agent.https.certificates.sources import select_source
+from swarm_agent.https.certificates.sources import find_dns_source, select_source
 from swarm_agent.https.control.http_admission import list_front_warnings
 
 
 async def configure(backend: Leader, command: ConfigureAcme) -> Response:
-    """The directory is not contacted until a route needs a certificate from it."""
+    """The directory is not contacted until a name needs a certificate from it."""
     while True:
         stored = backend.store.issuers or CertificateIssuers(id=ISSUERS_ID)
         changes = settings.list_changes(stored.acme.settings if stored.acme else None, command.settings)
@@ -66,6 +67,9 @@ async def renew(backend: Leader, command: RenewCertificate) -> Response:
     rehearsal.refuse(store, "renew certificates")
     while True:
         source = select_source(store, host, backend.now()) if host != ANY_HOST else None
+        shared = find_dns_source(store, host) if source is None or source.kind == DNS else None
+        if shared is not None and (source is not None or shared.detail == host):
+            host, source = shared.id, select_source(store, shared.id, backend.now())
         if source is None:
             raise NotFound(f"no route has the host name {host[:253]}; see swarmctl route ls")
         if source.error:

@@ -8,15 +8,16 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec.normalise import parse_json
-from swarm_agent.core.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.core.objects.stored.certificate_records import AcmeSettings, DnsProvider
 from swarm_agent.core.rpc.messages import UsageQuery
 from swarm_agent.https.api import certificate_views
-from swarm_agent.https.certificates import settings
+from swarm_agent.https.certificates import dns_settings, settings
 
 USAGE_TIMEOUT_S = 3.0
 ROUTES_PER_SLICE = 50
@@ -24,7 +25,8 @@ ROUTES_PER_SLICE = 50
 
 class AcmeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     """It replaces all settings, and an empty Directory removes them. CACert is PEM, and is trusted for the
-    directory in place of the host's roots."""
+    directory in place of the host's roots. DNSNames are ordered through DNS-01, with the credentials in the
+    secret DNSSecret."""
 
     directory: str
     agree_to_terms: bool = False
@@ -32,6 +34,10 @@ class AcmeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_f
     ca_cert: str = msgspec.field(default="", name="CACert")
     eab_key_id: str = msgspec.field(default="", name="EABKeyID")
     eab_hmac_key: str = msgspec.field(default="", name="EABHMACKey")
+    dns_provider: str = msgspec.field(default="", name="DNSProvider")
+    dns_secret: str = msgspec.field(default="", name="DNSSecret")
+    dns_names: tuple[str, ...] = msgspec.field(default=(), name="DNSNames")
+    dns_resolvers: tuple[str, ...] = msgspec.field(default=(), name="DNSResolvers")
 
 
 async def load_routes(backend: Reader) -> list[certificate_views.HttpRouteView]:
@@ -63,7 +69,7 @@ async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG00
     return json_response(certificate_views.describe_certificates(backend.store, backend.now()))
 
 
-async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:  # noqa: ARG001
+async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
     body = parse_json(await request.body())
     try:
         given = msgspec.convert(body, AcmeRequest)
@@ -79,6 +85,13 @@ async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:  
     if not given.directory:
         return ConfigureAcme(None)
     wanted = settings.normalize(wanted)
+    if given.dns_provider or given.dns_secret or given.dns_names or given.dns_resolvers:
+        if not features.is_upgraded(backend.store.feature_level):
+            raise HttpError(501, f"a DNS provider needs feature level 15: {features.ADVICE}")
+        provider = DnsProvider(
+            name=given.dns_provider, secret=given.dns_secret, resolvers=given.dns_resolvers
+        )
+        wanted = dns_settings.add_provider(wanted, provider, given.dns_names)
     if not given.agree_to_terms:
         raise HttpError(
             400, "an ACME account needs your consent to the CA's terms: set swarm_acme_agree_to_terms to true"

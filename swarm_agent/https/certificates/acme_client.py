@@ -28,6 +28,7 @@ from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.one_shot import find_trusted_roots
 from swarm_agent.https.certificates.bundles import make_printable
 from swarm_agent.https.certificates.jobs import (
+    DnsAccess,
     FetchRenewalInfo,
     FinishOrder,
     JobResult,
@@ -60,6 +61,11 @@ class _OrderFailed(Exception):
 
 class _OrderUnfinished(Exception):
     pass
+
+
+class _OrderPaused(Exception):
+    def __init__(self, result: JobResult) -> None:
+        self.result = result
 
 
 class _RenewalOrder(messages.NewOrder):
@@ -99,6 +105,8 @@ def execute(job: PlaceOrder | FinishOrder | FetchRenewalInfo, timeout_s: float) 
             result = session.place(job) if isinstance(job, PlaceOrder) else session.finish(job)
         except _OrderFailed as error:
             result = JobResult(error=str(error))
+        except _OrderPaused as pause:
+            result = pause.result
         except (errors.Error, josepy.Error, OSError, ValueError, LookupError, _OrderUnfinished) as error:
             result = session.explain(error, job.order_url if isinstance(job, FinishOrder) else "")
         finally:
@@ -227,7 +235,7 @@ class _Session:
             return self._post(order.certificate).content
         if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
             for url in order.authorizations or ():
-                self._authorize(url, respond=order.status == messages.STATUS_PENDING)
+                self._authorize(job, url, respond=order.status == messages.STATUS_PENDING)
         if order.status == messages.STATUS_INVALID:
             reason = _describe(order.error) or "it has expired, or the CA gave no reason"
             raise _OrderFailed(f"the CA rejected the order: {reason}")
@@ -242,7 +250,7 @@ class _Session:
             self._post(url, body)
             self._sent.add(url)
 
-    def _authorize(self, url: str, *, respond: bool) -> None:
+    def _authorize(self, job: FinishOrder, url: str, *, respond: bool) -> None:
         authorization = messages.Authorization.from_json(self._post(url).json())
         status, offered = authorization.status, authorization.challenges or ()
         if status == messages.STATUS_VALID:
@@ -252,17 +260,33 @@ class _Session:
         if status != messages.STATUS_PENDING:
             reason = self._validation_error or f"the authorization is {status.name}"
             raise _OrderFailed(f"the CA could not validate the name: {reason}")
-        challenge = next((one for one in offered if isinstance(one.chall, challenges.HTTP01)), None)
+        kind = challenges.HTTP01 if job.dns is None else challenges.DNS01
+        challenge = next((one for one in offered if isinstance(one.chall, kind)), None)
         if challenge is None:
-            raise _OrderFailed("the CA does not offer the HTTP-01 challenge for this name")
+            raise _OrderFailed(f"the CA does not offer the {kind.typ.upper()} challenge for this name")
         # After an error, another response asks for a retry (RFC 8555, section 8.2).
         if respond and (challenge.status == messages.STATUS_PENDING or self._validation_error):
+            if job.dns is not None and challenge.uri not in self._sent:
+                self._publish(job, job.dns, challenge.chall.validation(self._key))
             try:
                 self._submit(challenge.uri, challenge.chall.response(self._key))
             except messages.Error:
                 if self._status != 409:
                     raise
                 self._sent.add(challenge.uri)  # an earlier job has started the validation
+
+    def _publish(self, job: FinishOrder, access: DnsAccess, value: str) -> None:
+        """Add the TXT record, but only once the leader has stored it, so that any leader can remove it."""
+        from swarm_agent.https.certificates import dns_client  # noqa: PLC0415 - HTTP-01 does not need it
+
+        if not access.value:
+            raise _OrderPaused(JobResult(order_url=job.order_url, dns_value=value))
+        if access.value != value:
+            raise _OrderFailed("the CA has changed the challenge of the order")
+        try:
+            dns_client.ChallengeRecord(job.host, access, self._deadline).add()
+        except dns_client.DnsFailure as error:
+            raise _OrderPaused(JobResult(error=str(error), order_url=job.order_url)) from None
 
     def fetch_windows(self, chains: dict[str, bytes]) -> Iterator[tuple[str, RenewalWindow]]:
         """A certificate without renewal information keeps its renewal time."""

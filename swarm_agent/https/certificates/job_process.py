@@ -15,6 +15,10 @@ from swarm_agent.https.certificates import jobs, name_check
 def execute(job: jobs.CertificateJob, timeout_s: float) -> jobs.JobResult:
     if isinstance(job, jobs.CheckNames):
         return jobs.JobResult(checks=name_check.check_names(job))
+    if isinstance(job, jobs.RemoveChallenge):
+        from swarm_agent.https.certificates import dns_client  # noqa: PLC0415
+
+        return dns_client.remove(job, timeout_s)
     from swarm_agent.https.certificates import acme_client  # noqa: PLC0415 - a check does not need the library
 
     return acme_client.execute(job, timeout_s)

@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from swarm_agent.core.objects.stored.certificate_records import AcmeAccount
+from swarm_agent.core.objects.stored.certificate_records import AcmeAccount, DnsProvider
 from swarm_agent.core.system.one_shot import ProcessFailed, run_module
 
 TIMEOUT_S = 90.0
@@ -28,6 +28,12 @@ class CheckNames(_Job, frozen=True):
     https_port: int = 443
 
 
+class DnsAccess(msgspec.Struct, frozen=True):
+    provider: DnsProvider
+    credentials: bytes
+    value: str  # of the TXT record, as the leader has stored it; "": none yet
+
+
 class PlaceOrder(_Job, frozen=True):
     account: AcmeAccount
     host: str
@@ -41,6 +47,13 @@ class FinishOrder(_Job, frozen=True):
     host: str
     order_url: str
     key: bytes
+    dns: DnsAccess | None = None  # None: HTTP-01
+
+
+class RemoveChallenge(_Job, frozen=True):
+    host: str
+    dns: DnsAccess
+    is_settled: bool = False  # no request to add the record can still take effect
 
 
 class FetchRenewalInfo(_Job, frozen=True):
@@ -48,7 +61,7 @@ class FetchRenewalInfo(_Job, frozen=True):
     chains: dict[str, bytes]  # by host name
 
 
-CertificateJob = CheckNames | PlaceOrder | FinishOrder | FetchRenewalInfo
+CertificateJob = CheckNames | PlaceOrder | FinishOrder | RemoveChallenge | FetchRenewalInfo
 
 
 class NameCheck(msgspec.Struct, frozen=True):
@@ -73,6 +86,7 @@ class JobResult(msgspec.Struct, frozen=True, kw_only=True):
     account_url: str = ""
     order_url: str = ""  # with an error, only if the order can be continued
     chain: bytes = b""
+    dns_value: str = ""  # the order needs this TXT record; the leader stores it, and repeats the job
     checks: dict[str, NameCheck] = {}
     windows: dict[str, RenewalWindow] = {}
 

@@ -1,4 +1,4 @@
-"""Carries out the steps of ``rules`` on the leader. Idle while no service has a route.
+"""Carries out the steps of ``rules`` on the leader. Idle without a route or a name for DNS-01.
 
 Checks and requests to the CA each have one worker. So a directory that hangs delays neither the checks nor
 secrets and the private CA, and the CA gets one request at a time.
@@ -23,10 +23,13 @@ from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.labels import http_routes
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.certificate_records import (
+    DNS,
     INTERIM,
     ISSUERS_ID,
     AcmeAccount,
     CertificateIssuers,
+    DnsChallenge,
+    DnsProvider,
     Issuance,
     SiteCertificate,
 )
@@ -38,7 +41,13 @@ from swarm_agent.core.system.waiting import wait_for_event
 from swarm_agent.https.certificates import bundles, jobs, outcomes, private_ca, rules
 from swarm_agent.https.certificates.jobs import JobResult, NameCheck
 from swarm_agent.https.certificates.rules import CertificateAction, NameState
-from swarm_agent.https.certificates.sources import CertificateSource, get_kind, select_source
+from swarm_agent.https.certificates.sources import (
+    CertificateSource,
+    get_kind,
+    list_dns_records,
+    read_credentials,
+    select_source,
+)
 from swarm_agent.https.control import route_findings
 
 log = logging.getLogger(__name__)
@@ -47,10 +56,12 @@ BATCH = 10  # names in a log entry, and between two pauses for other work
 JOB_BATCH = 50  # names in a check, or in a request for renewal information
 MAX_SLEEP_S = 60.0  # the wall clock may be set meanwhile
 ERROR_PAUSE_S = 30.0
+SETTLED_AFTER_FAILURES = 4  # of a TXT record's removal, which span over an hour
 
 _Edit = Callable[[SiteCertificate], SiteCertificate]
 _CHECKS = (CertificateAction.CHECK,)
 _REQUESTS = (
+    CertificateAction.REMOVE_CHALLENGE,
     CertificateAction.FINISH_ORDER,
     CertificateAction.PLACE_ORDER,
     CertificateAction.FETCH_RENEWAL_INFO,
@@ -107,6 +118,7 @@ class CertificateKeeper:
             row, both = change.row, [one for one in (change.old, change.new) if one is not None]
             if type(row) is SiteCertificate:
                 self._mark([row.id])
+                everything |= row.name != row.id  # the names that copy it
             elif type(row) is Service and (len(both) == 1 or both[0].spec.labels != both[1].spec.labels):
                 self._mark(host for one in both for host, _ in http_routes.list_claims(one.spec.labels))
             elif type(row) is Node and any(http_routes.is_proxy(one.spec.labels) for one in both):
@@ -127,6 +139,7 @@ class CertificateKeeper:
         routed = self._store.services.keys("http-host")
         self._mark(host for host in routed if host != http_routes.ANY_HOST)
         self._mark(self._store.certificates.rows)
+        self._mark(list_dns_records(self._store))
 
     def _mark(self, hosts: Iterable[str]) -> None:
         self._dirty.update(dict.fromkeys(hosts))
@@ -144,15 +157,17 @@ class CertificateKeeper:
 
     def _get_state(self, host: str) -> NameState:
         check, checked_at = self._checks.get(host, (None, 0))
+        source = select_source(self._store, host, self._now())
         return NameState(
             self._get_record(host),
-            select_source(self._store, host, self._now()),
+            source,
             self._get_issuers().acme,
             bool(self._proxies),
             check,
             checked_at,
             self._renewal_info_at.get(host, 0),
             rehearsal.is_active(self._store),
+            self._get_record(source.id) if source is not None and source.kind == DNS else None,
         )
 
     def _get_record(self, host: str) -> SiteCertificate:
@@ -202,6 +217,8 @@ class CertificateKeeper:
         assert source is not None
         if action is CertificateAction.CLEAR_ERRORS:
             return replace(record, issuance=Issuance(), check_error="", check_failing_since=0)
+        if action is CertificateAction.COPY:
+            return rules.copy_original(state, self._now())
         if action is CertificateAction.RECORD_ERROR:
             return outcomes.record_source_error(record, source, self._now())
         if action is CertificateAction.SIGN_INTERIM:
@@ -242,10 +259,10 @@ class CertificateKeeper:
             if action is None:
                 wanted.clear()
                 continue
-            is_order = action in (CertificateAction.FINISH_ORDER, CertificateAction.PLACE_ORDER)
+            is_batch = action in (CertificateAction.CHECK, CertificateAction.FETCH_RENEWAL_INFO)
             if action is CertificateAction.PLACE_ORDER:
                 self._queues[action] = dict.fromkeys(sorted(self._queues[action], key=self._rank_order))
-            hosts = _take(self._queues[action], 1 if is_order else JOB_BATCH)
+            hosts = _take(self._queues[action], JOB_BATCH if is_batch else 1)
             await self._guard(functools.partial(self._run_step, action), hosts)
             self._mark(hosts)
             await asyncio.sleep(0)
@@ -262,9 +279,12 @@ class CertificateKeeper:
         if not states:
             return
         account, taken = states[0].account, {state.record.id for state in states}
-        assert account is not None
         self._busy |= taken
         try:
+            if action is CertificateAction.REMOVE_CHALLENGE:  # also after the account is removed
+                await self._remove_challenge(states[0])
+                return
+            assert account is not None
             if action is CertificateAction.CHECK:
                 await self._check(account, [state.record.id for state in states])
             elif action is CertificateAction.FETCH_RENEWAL_INFO:
@@ -310,7 +330,7 @@ class CertificateKeeper:
             await self._update({host: self._fail(host, source, JobResult(error=refusal))})
             return
         replaces = current.chain if current is not None and current.source == source.id else b""
-        result = await self._run_job(jobs.PlaceOrder(account, host, replaces))
+        result = await self._run_job(jobs.PlaceOrder(account, state.record.name, replaces))
         if result.error:
             edit = self._fail(host, source, result)
         else:
@@ -333,11 +353,19 @@ class CertificateKeeper:
         return ""
 
     async def _finish_order(self, account: AcmeAccount, state: NameState) -> None:
-        host, issuance, source = state.record.id, state.record.issuance, state.source
+        host, name, issuance, source = state.record.id, state.record.name, state.record.issuance, state.source
         assert source is not None
-        result = await self._run_job(jobs.FinishOrder(account, host, issuance.order_url, issuance.order_key))
-        if not result.error:
-            edit = self._accept(host, source, result.chain + b"\n" + issuance.order_key, "the CA's response")
+        provider, stored = source.provider, rules.find_open_challenge(state.record, source)
+        dns = None if provider is None else self._build_access(provider, stored.value if stored else "")
+        job = jobs.FinishOrder(account, name, issuance.order_url, issuance.order_key, dns)
+        result = await self._run_job(job)
+        edit: _Edit
+        if provider is not None and result.dns_value:
+            challenge = DnsChallenge(order_url=issuance.order_url, value=result.dns_value, provider=provider)
+            edit = functools.partial(outcomes.record_challenge, challenge=challenge)
+            self._queues[CertificateAction.FINISH_ORDER][host] = None
+        elif not result.error:
+            edit = self._accept(name, source, result.chain + b"\n" + issuance.order_key, "the CA's response")
             self._renewal_info_at[host] = outcomes.compute_renewal_info_time(None, self._now())
         elif state.check is not None and state.check.detail and not result.order_url:
             edit = self._fail(host, source, replace(result, error=f"{result.error}; {state.check.detail}"))
@@ -346,6 +374,18 @@ class CertificateKeeper:
         if result.error:
             self._checks.pop(host, None)  # the next order needs a new one
         await self._update({host: edit}, (account, result))
+
+    async def _remove_challenge(self, state: NameState) -> None:
+        record, (_, challenge) = state.record, rules.list_ended_challenges(state, self._now())[0]
+        dns = self._build_access(challenge.provider, challenge.value)
+        is_settled = challenge.failures >= SETTLED_AFTER_FAILURES
+        error = (await self._run_job(jobs.RemoveChallenge(record.name, dns, is_settled))).error
+        if error:
+            log.warning("cannot remove the challenge of %s: %s", record.name, error)
+        await self._update({record.id: lambda it: outcomes.record_removal(it, challenge, error, self._now())})
+
+    def _build_access(self, provider: DnsProvider, value: str) -> jobs.DnsAccess:
+        return jobs.DnsAccess(provider, read_credentials(self._store, provider) or b"", value)
 
     async def _update(
         self, edits: dict[str, _Edit], response: tuple[AcmeAccount, JobResult] | None = None

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.labels.http_routes import SECRET
 from swarm_agent.core.objects.stored.certificate_records import (
     AcmeAccount,
+    DnsChallenge,
     Issuance,
     IssuedCertificate,
     SiteCertificate,
@@ -26,6 +27,7 @@ RENEWAL_INFO_PERIOD: Final = (MINUTE, 6 * HOUR, 24 * HOUR)  # the shortest, the 
 _RENEWAL_INFO_GRID: Final = 17 * MINUTE  # names share a process, and the CA is spared the full hour
 _FAILURES_AFTER_REPAIR: Final = 4  # still within the CA's limit if the check flaps
 _ATTEMPTS_PER_ORDER: Final = 6  # a CA may leave an order open for months
+_MAX_CHALLENGES: Final = 20  # that cannot be removed; beyond that, the oldest is forgotten
 
 
 def record_certificate(record: SiteCertificate, certificate: IssuedCertificate, now: int) -> SiteCertificate:
@@ -37,6 +39,7 @@ def record_certificate(record: SiteCertificate, certificate: IssuedCertificate, 
         current=certificate,
         renew_at=renew_at,
         check_unreliable=bool(record.check_error),
+        challenges=record.challenges,
     )
 
 
@@ -47,6 +50,19 @@ def record_source_error(record: SiteCertificate, source: CertificateSource, now:
 
 def record_order(record: SiteCertificate, source: CertificateSource, url: str, key: bytes) -> SiteCertificate:
     return replace(record, issuance=replace(rules.get_issuance(record, source), order_url=url, order_key=key))
+
+
+def record_challenge(record: SiteCertificate, challenge: DnsChallenge) -> SiteCertificate:
+    """A CA may reuse the challenge of an earlier order, whose TXT record is then needed again."""
+    same = (challenge.value, challenge.provider)
+    others = (one for one in record.challenges if (one.value, one.provider) != same)
+    return replace(record, challenges=(*others, challenge)[-_MAX_CHALLENGES:])
+
+
+def record_removal(record: SiteCertificate, challenge: DnsChallenge, error: str, now: int) -> SiteCertificate:
+    others = tuple(one for one in record.challenges if one != challenge)
+    failed = replace(challenge, error=error, failures=challenge.failures + 1, failed_at=now)
+    return replace(record, challenges=(*others, failed) if error else others)
 
 
 def record_failure(

@@ -13,6 +13,10 @@
    leader may see another DNS or network than the CA does.
 9. No request goes to the CA while the account is paused, and none at all in a rehearsal.
 
+An order through DNS-01 needs no proxy host and no check, and the names that it covers copy its record. The
+TXT record of an order that has ended is removed before any other step. A failed removal has its own back-off,
+and delays nothing but the deletion of the record.
+
 Times that only a leader with a fast clock can have stored are ignored, because they may be years ahead.
 """
 
@@ -21,9 +25,17 @@ from __future__ import annotations
 import enum
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from swarm_agent.core.objects.labels.http_routes import ACME, PRIVATE, SECRET
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.stored.certificate_records import AcmeAccount, Issuance, SiteCertificate
+from swarm_agent.core.objects.stored.certificate_records import (
+    DNS,
+    AcmeAccount,
+    DnsChallenge,
+    Issuance,
+    SiteCertificate,
+)
 from swarm_agent.https.certificates.jobs import NameCheck
 from swarm_agent.https.certificates.sources import CertificateSource, get_kind
 
@@ -52,6 +64,8 @@ class CertificateAction(enum.Enum):
     FINISH_ORDER = enum.auto()
     PLACE_ORDER = enum.auto()
     FETCH_RENEWAL_INFO = enum.auto()
+    COPY = enum.auto()
+    REMOVE_CHALLENGE = enum.auto()
 
 
 class CertificateStep(NamedTuple):
@@ -71,9 +85,55 @@ class NameState(NamedTuple):
     checked_at: int = 0
     renewal_info_at: int = 0  # when it is due
     is_rehearsal: bool = False
+    original: SiteCertificate | None = None  # the record that a source of the kind DNS names
 
 
 def decide(state: NameState, now: int) -> CertificateStep:
+    step, ended = _decide_certificate(state, now), list_ended_challenges(state, now)
+    if not ended or state.is_rehearsal:
+        return step
+    due = ended[0][0]
+    if due <= now:
+        return CertificateStep(CertificateAction.REMOVE_CHALLENGE)
+    if step.action in (CertificateAction.WAIT, CertificateAction.DELETE):
+        return _wait(min(step.until or due, due), step.reason)
+    return step
+
+
+def find_open_challenge(record: SiteCertificate, source: CertificateSource | None) -> DnsChallenge | None:
+    wanted = (get_issuance(record, source).order_url, source.provider) if source is not None else None
+    return next((one for one in record.challenges if (one.order_url, one.provider) == wanted), None)
+
+
+def list_ended_challenges(state: NameState, now: int) -> list[tuple[int, DnsChallenge]]:
+    """Return the TXT records that no order needs, each with the time of its removal, the earliest first."""
+    needed = find_open_challenge(state.record, state.source)
+    ended = [
+        (_compute_backoff(one.failures, one.failed_at) if one.failed_at <= now + CLOCK_SKEW else 0, one)
+        for one in state.record.challenges
+        if one != needed
+    ]
+    return sorted(ended, key=lambda pair: pair[0])
+
+
+def _compute_backoff(failures: int, failed_at: int) -> int:
+    return failed_at + BACKOFF[min(failures, len(BACKOFF)) - 1] if failures else 0
+
+
+def copy_original(state: NameState, now: int) -> SiteCertificate:
+    """Return the record with the original's certificate and errors. Until that has one, the old one stays."""
+    record, source, original = state.record, state.source, state.original
+    assert source is not None
+    assert original is not None
+    if original.current is not None and now < original.current.not_after:
+        current = replace(original.current, source=source.id)
+        record = replace(record, current=current, renew_at=original.renew_at)
+    issuance = replace(original.issuance, source=source.id, order_url="", order_key=b"")
+    issuance = issuance if issuance.error else Issuance()
+    return replace(record, issuance=issuance, check_error="", check_failing_since=0, check_unreliable=False)
+
+
+def _decide_certificate(state: NameState, now: int) -> CertificateStep:
     record, source = state.record, state.source
     if source is None:
         if not record.version:
@@ -87,17 +147,23 @@ def decide(state: NameState, now: int) -> CertificateStep:
             return CertificateStep(CertificateAction.RECORD_ERROR)
         expiry = record.current.not_after if record.current is not None else 0
         return _wait(expiry if now < expiry else 0, source.error)
-    if state.is_rehearsal and source.kind == ACME:
+    if source.kind == DNS and copy_original(state, now) != record:
+        return CertificateStep(CertificateAction.COPY)
+    if state.is_rehearsal and source.kind in (ACME, DNS):
         return _wait(record.current.not_after if record.current else 0, "the swarm is a rehearsal")
     return _renew(state, source, now)
 
 
 def _renew(state: NameState, source: CertificateSource, now: int) -> CertificateStep:
     record = state.record
+    if source.kind == DNS:
+        return _wait(0, "it is a copy")
     if _is_current(record, source, now):
         if record.issuance != Issuance():
             return CertificateStep(CertificateAction.CLEAR_ERRORS)
-        return _monitor(state, now) if source.kind == ACME else _wait(record.renew_at, "it is current")
+        return (
+            _monitor(state, source, now) if source.kind == ACME else _wait(record.renew_at, "it is current")
+        )
     if source.kind == ACME:
         return _obtain(state, source, now)
     retry_at = compute_attempt_time(record, source, None, now)
@@ -121,7 +187,7 @@ def compute_attempt_time(
         return start
     is_reconfigured = account is not None and issuance.failed_at < account.configured_at <= now + CLOCK_SKEW
     if issuance.failures and not is_reconfigured:
-        start = max(start, issuance.failed_at + BACKOFF[min(issuance.failures, len(BACKOFF)) - 1])
+        start = max(start, _compute_backoff(issuance.failures, issuance.failed_at))
     return max(start, issuance.retry_after)
 
 
@@ -149,11 +215,11 @@ def _compute_retention(record: SiteCertificate) -> int:
     return until
 
 
-def _monitor(state: NameState, now: int) -> CertificateStep:
+def _monitor(state: NameState, source: CertificateSource, now: int) -> CertificateStep:
     due = [state.record.renew_at, max(state.renewal_info_at, _get_pause(state.account, now))]
     if due[1] <= now:
         return CertificateStep(CertificateAction.FETCH_RENEWAL_INFO)
-    if state.has_proxy and not state.record.check_unreliable:
+    if state.has_proxy and not state.record.check_unreliable and source.provider is None:
         due.append(_compute_check_time(state, CHECK_PERIOD))
         if due[-1] <= now:
             return CertificateStep(CertificateAction.CHECK)
@@ -161,10 +227,19 @@ def _monitor(state: NameState, now: int) -> CertificateStep:
 
 
 def _obtain(state: NameState, source: CertificateSource, now: int) -> CertificateStep:
-    record, issuance = state.record, get_issuance(state.record, source)
-    start = compute_attempt_time(record, source, state.account, now)
+    start = compute_attempt_time(state.record, source, state.account, now)
+    issuance = get_issuance(state.record, source)
     if issuance.order_url and start <= now:
         return CertificateStep(CertificateAction.FINISH_ORDER)
+    if source.provider is None:
+        return _check_before_order(state, issuance, start, now)
+    if now < start:
+        return _wait(start, "the last attempt failed, or the account is paused")
+    return CertificateStep(CertificateAction.PLACE_ORDER)
+
+
+def _check_before_order(state: NameState, issuance: Issuance, start: int, now: int) -> CertificateStep:
+    record = state.record
     if not state.has_proxy:
         return _wait(start if now < start else 0, "no proxy host is up")
     if now < start and not record.check_error:

@@ -26,6 +26,8 @@ _NAMES = {
     "trusted_roots": "CA certificate",
     "eab_key_id": "external account binding",
     "eab_hmac_key": "external account binding",
+    "dns_provider": "DNS provider",
+    "dns_names": "names for DNS-01",
 }
 
 

@@ -30,6 +30,7 @@ from swarm_agent.core.objects.stored.certificate_records import ISSUERS_ID, Cert
 from swarm_agent.core.objects.stored.records import Content, Node, Service
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import describe_outsider
+from swarm_agent.https.certificates.sources import find_dns_source
 from swarm_agent.https.control.route_secrets import find_secret, list_password_errors, protects_route
 
 
@@ -163,8 +164,13 @@ def _list_untrusted(view: View, service: Service) -> Iterator[str]:
     issuers = view.tables[CertificateIssuers].get(ISSUERS_ID)
     has_acme = issuers is not None and issuers.acme is not None
     for host in dict(list_claims(service.spec.labels)):
+        if find_dns_source(view, host):
+            continue
         if is_wildcard(host):
-            advice = "set its route's label certificate to secret:NAME or private"
+            advice = (
+                "list it in swarm_acme_dns_names, or set its route's label certificate to secret:NAME or "
+                "private"
+            )
         elif not has_acme and not is_internal(host):
             advice = (
                 "set swarm_acme_directory and swarm_acme_agree_to_terms in the inventory and run the "

@@ -144,7 +144,7 @@ def _find_problem(route: HttpRoute) -> tuple[str, str] | None:
     if route.redirect_from and all(map(is_wildcard, route.hosts)):
         return "redirect-from", "a redirect needs a name in hosts that is not a wildcard"
     if route.certificate == ACME and any(map(is_wildcard, route.all_hosts)):
-        return "certificate", "a wildcard gets no certificate from ACME: use secret:NAME or private"
+        return "certificate", "for a wildcard from ACME, remove this label, and set swarm_acme_dns_names"
     return None
 
 

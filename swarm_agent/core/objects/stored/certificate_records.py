@@ -11,11 +11,19 @@ from swarm_agent.core.objects.base import Record
 ISSUERS_ID: Final = "issuers"
 INTERIM: Final = "interim"
 """The source of a certificate that only lets an ACME CA validate a new name over HTTPS."""
+DNS: Final = "dns"
+"""``dns:NAME`` is the id of the record of a name in ``dns_names``, and the source of its copies."""
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     def __repr__(self) -> str:
         return type(self).__name__  # most have a private key
+
+
+class DnsProvider(_Part, frozen=True, kw_only=True):
+    name: str  # a provider of dns-lexicon
+    secret: str  # the name of the secret with its credentials
+    resolvers: tuple[str, ...] = ()  # addresses, for finding a zone's name servers; empty: the host's
 
 
 class AcmeSettings(_Part, frozen=True, kw_only=True):
@@ -26,6 +34,8 @@ class AcmeSettings(_Part, frozen=True, kw_only=True):
     trusted_roots: str = ""  # PEM, for the directory's own TLS certificate; "": the host's
     eab_key_id: str = ""  # external account binding
     eab_hmac_key: str = ""
+    dns_provider: DnsProvider | None = None
+    dns_names: tuple[str, ...] = ()  # host names and wildcards that are ordered through DNS-01
 
 
 class AcmeAccount(_Part, frozen=True, kw_only=True):
@@ -62,7 +72,7 @@ class CertificateIssuers(Record, frozen=True, kw_only=True, tag="certificateissu
 
 
 class IssuedCertificate(_Part, frozen=True, kw_only=True):
-    source: str  # "private", "acme:DIRECTORY", "secret:CONTENT_ID" or INTERIM
+    source: str  # "private", "acme:DIRECTORY", "secret:CONTENT_ID", "dns:NAME" or INTERIM
     chain: bytes  # PEM without blank lines, leaf first
     key: bytes  # PEM
     issuer: str  # for people
@@ -87,8 +97,19 @@ class Issuance(_Part, frozen=True, kw_only=True):
     retry_after: int = 0  # the time that the CA asked to wait for
 
 
+class DnsChallenge(_Part, frozen=True, kw_only=True):
+    """A TXT record that may exist. It is stored before the provider is called, and until it is gone."""
+
+    order_url: str
+    value: str
+    provider: DnsProvider  # the settings may change before the removal
+    error: str = ""  # of the last attempt to remove it
+    failures: int = 0
+    failed_at: int = 0
+
+
 class SiteCertificate(Record, frozen=True, kw_only=True, tag="sitecertificate"):
-    """``id`` is a host name of a route.
+    """``id`` is a host name of a route, or ``dns:NAME``.
 
     The record can outlive the route. Proxy hosts serve ``current``, and get nothing else of it.
     """
@@ -99,6 +120,12 @@ class SiteCertificate(Record, frozen=True, kw_only=True, tag="sitecertificate"):
     check_error: str = ""  # why a challenge would fail, as seen from the leader
     check_failing_since: int = 0
     check_unreliable: bool = False  # the CA validated the name although the leader could not
+    challenges: tuple[DnsChallenge, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The name that the certificate is for."""
+        return self.id.removeprefix(f"{DNS}:")
 
     @property
     def error(self) -> str:

@@ -42,7 +42,7 @@ def test_international_names_are_converted():
         ({f"r{n}.{k}": v for n in range(16) for k, v in (("hosts", f"h{n}"), ("port", "1"))}, "16 routes"),
         ({"redirect-from": "shop.test"}, "both served and redirected"),
         ({"hosts": "*.a.test", "redirect-from": "a.test"}, "not a wildcard"),
-        ({"hosts": "*.a.test", "certificate": "acme"}, "no certificate from ACME"),
+        ({"hosts": "*.a.test", "certificate": "acme"}, "swarm_acme_dns_names"),
         ({"hosts": "*.test"}, "browsers reject a certificate"),
         ({"hosts": "*"}, "not a host name"),
         ({"strip-path": "true"}, "no path prefix to strip"),

@@ -39,9 +39,8 @@ def run_isolated(story, tmp_path):
     require("pebble")
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
     script = 'ip link set lo up && mount --bind "$2/resolv.conf" /etc/resolv.conf && exec "$0" -m "$@"'
-    module = "tests.unit.https.certificates.test_whole_order"
     subprocess.run(
-        ["unshare", "-nm", "sh", "-c", script, sys.executable, module, tmp_path, story.__name__],
+        ["unshare", "-nm", "sh", "-c", script, sys.executable, story.__module__, tmp_path, story.__name__],
         cwd=ROOT,
         check=True,
     )

@@ -163,6 +163,7 @@ COMPILE_DELAY_S = 90  # even at the lowest priority, compiling slows the agent's
 # Compiling these would take as long as all the rest. Only root loads them, and Python then caches their bytecode.
 UNCOMPILED_PACKAGES = (
     *("apprise", "click", "markdown", "oauthlib", "requests_oauthlib"),  # for the process that sends a notification
+    *("bs4", "dns", "filelock", "lexicon", "soupsieve"),  # for the process that calls a DNS provider
     *("cffi", "markdown_it", "mdurl", "pycparser", "pygments"),  # for unused features of other libraries
 )
 IMPORT_ALL = """

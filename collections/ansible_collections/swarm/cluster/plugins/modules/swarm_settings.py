@@ -56,6 +56,28 @@ options:
         description:
           - The HMAC key of that binding.
         type: str
+      dns_provider:
+        description:
+          - The DNS provider for DNS-01, such as V(cloudflare), or V(ddns) for RFC 2136. It needs feature level 15.
+        type: str
+        version_added: 0.13.0
+      dns_secret:
+        description:
+          - The name of the swarm's secret with that provider's credentials, as lines C(NAME=VALUE).
+        type: str
+        version_added: 0.13.0
+      dns_names:
+        description:
+          - The wildcards and host names whose certificates are ordered through that provider.
+        type: list
+        elements: str
+        version_added: 0.13.0
+      dns_resolvers:
+        description:
+          - The addresses of the resolvers that find a zone's name servers, in place of the managers' own.
+        type: list
+        elements: str
+        version_added: 0.13.0
   allow_exec:
     description:
       - Whether C(swarmctl exec), C(cp) and C(port-forward), and M(swarm.cluster.swarm_exec), may enter running tasks. A new swarm refuses them.
@@ -418,6 +440,8 @@ def configure_acme(client, acme):
         return []
     names = {"directory": "Directory", "email": "Email", "ca_cert": "CACert", "eab_key_id": "EABKeyID", "eab_hmac_key": "EABHMACKey"}
     body = dict({name: acme[option] or "" for option, name in names.items()}, AgreeToTerms=acme["agree_to_terms"])
+    dns = {"dns_provider": "DNSProvider", "dns_secret": "DNSSecret", "dns_names": "DNSNames", "dns_resolvers": "DNSResolvers"}
+    body.update({name: acme[option] for option, name in dns.items() if acme[option]})  # the previous release refuses these fields
     return client.change("POST", "/swarm-agent/acme", body=body)["Changes"]
 
 
@@ -496,6 +520,10 @@ def main():
                 "ca_cert": {"type": "str"},
                 "eab_key_id": {"type": "str", "no_log": False},
                 "eab_hmac_key": {"type": "str", "no_log": True},
+                "dns_provider": {"type": "str"},
+                "dns_secret": {"type": "str", "no_log": False},
+                "dns_names": {"type": "list", "elements": "str"},
+                "dns_resolvers": {"type": "list", "elements": "str"},
             },
         },
         allow_exec={"type": "bool"},

@@ -130,6 +130,22 @@ argument_specs:
         description: HMAC key of that binding. Store it in Ansible Vault.
         type: str
         no_log: true
+      swarm_acme_dns_provider:
+        description: The DNS provider for DNS-01, such as C(cloudflare), or C(ddns) for RFC 2136.
+        type: str
+      swarm_acme_dns_secret:
+        description: Name of the swarm's secret with that provider's credentials, as lines C(NAME=VALUE).
+        type: str
+      swarm_acme_dns_names:
+        description: >-
+          Wildcards and host names whose certificates are ordered through that provider. Each serves all routes
+          that it covers.
+        type: list
+        elements: str
+      swarm_acme_dns_resolvers:
+        description: Addresses of the resolvers that find a zone's name servers, if the managers' own show an internal zone.
+        type: list
+        elements: str
       swarm_trusted_fronts:
         description: >-
           Addresses and subnets of the CDNs and load balancers whose C(X-Forwarded-For) the proxy accepts.

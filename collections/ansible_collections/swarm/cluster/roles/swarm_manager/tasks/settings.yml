@@ -49,3 +49,7 @@
       ca_cert: "{{ swarm_acme_ca_cert | default(omit) }}"
       eab_key_id: "{{ swarm_acme_eab_key_id | default(omit) }}"
       eab_hmac_key: "{{ swarm_acme_eab_hmac_key | default(omit) }}"
+      dns_provider: "{{ swarm_acme_dns_provider | default(omit) }}"
+      dns_secret: "{{ swarm_acme_dns_secret | default(omit) }}"
+      dns_names: "{{ swarm_acme_dns_names | default(omit) }}"
+      dns_resolvers: "{{ swarm_acme_dns_resolvers | default(omit) }}"

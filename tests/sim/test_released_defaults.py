@@ -23,17 +23,18 @@ from tests.lib.sim_project import Project
 
 SEED = 2  # not the recording's, which would generate the same ids again
 PGDATA = "/var/lib/postgresql/data"
+WAITS = "A replica waits for its data"
 NEWLY_WAITING = {
-    "archive": ['volume "archive"'],
-    "db-anonymous": [f"its files in {PGDATA}"],
-    "db-directory": ["host path /srv/db"],
-    "db-named": ['volume "orders"'],
-    "plain_anonymous": [f"its files in {PGDATA}"],
-    "plain_declared": ["its files in /uploads"],
-    "plain_directory": ["host path /srv/plain/db"],
-    "plain_named": ['volume "plain_data"'],
-    "plain_redis": ["its files in /data"],
-    "shop_db": ['volume "db"'],
+    "archive": 'volume "archive"',
+    "db-anonymous": f"its files in {PGDATA}",
+    "db-directory": "host path /srv/db",
+    "db-named": 'volume "orders"',
+    "plain_anonymous": f"its files in {PGDATA}",
+    "plain_declared": "its files in /uploads",
+    "plain_directory": "host path /srv/plain/db",
+    "plain_named": 'volume "plain_data"',
+    "plain_redis": "its files in /data",
+    "shop_db": 'volume "db"',
 }
 # The running Redis has its files in its container, and gets a volume with its next task.
 WITH_DATA = [*NEWLY_WAITING.keys() - {"plain_redis"}, "wiki_cms", "wiki_db", "wiki_queue", "ledger"]
@@ -102,19 +103,19 @@ def test_preview_lists_the_services_that_will_begin_to_wait(tmp_path):
     with upgrade(tmp_path, features.PREVIOUS) as swarm:
         assert swarm.apply("swarm_upgrade_info")["needs_program"]
         result = swarm.preview(check=True)
-        assert (result["waiting"], result["warnings"], result["changed"]) == (NEWLY_WAITING, [], False)
-        assert '  db-named: volume "orders"' in result["lines"]
-        assert "swarm-agent.volume-affinity=prefer" in result["lines"][-1]
+        assert (result["actions"][WAITS], result["warnings"], result["changed"]) == (NEWLY_WAITING, [], False)
+        assert result["actions"]["Keys need confirmation after a restore"] == {"support": ""}
+        assert '    db-named: volume "orders"' in result["lines"]
 
         label = {"swarm-agent.volume-affinity": "prefer"}
         swarm.wait_for(swarm.cluster.update("db-named", lambda spec: spec.update(Labels=label)))
-        assert swarm.preview()["waiting"].keys() == NEWLY_WAITING.keys() - {"db-named"}
+        assert swarm.preview()["actions"][WAITS].keys() == NEWLY_WAITING.keys() - {"db-named"}
         swarm.assert_nothing_has_changed()
 
         result = swarm.preview(python="/bin/false")
         assert (result["lines"], result["warnings"]) == (
             [],
-            ["cannot list the services that will begin to wait for their data: exit code 1"],
+            ["cannot list the required actions, so read all of them in CHANGELOG.md: exit code 1"],
         )
 
 

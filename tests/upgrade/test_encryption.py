@@ -129,6 +129,28 @@ def capture_secrets(swarm, *calls):
     return found
 
 
+def check_required_actions(swarm):
+    """The released agent's Python runs the new rules, on that agent's responses."""
+
+    def read_state():
+        paths = ("/swarm", "/services", "/swarm-agent/identities", "/swarm-agent/policies")
+        return [swarm.get(1, path) for path in paths], list_versions(swarm), list_containers(swarm)
+
+    swarm.hosts.ssh(1, "swarmctl identity set support --role viewer --stack shop")
+    before, output = read_state(), run_playbook(swarm, *UPGRADE, "--check")
+    assert "changed: [" not in output.partition("Check that no reachable port closes")[0]
+    assert read_state() == before
+    shown = output.replace('", "', "").replace("  ", " ")
+    for title, subject in (
+        ("All traffic between nodes is encrypted", swarm.hosts.name(1)),
+        ("A routed service without data starts its new task first", "shop_app"),
+        ("A deployment with a missing variable is refused", "shop"),
+        ("An identity that you delete from the inventory is suspended", "support"),
+        ("Browsers get HTTP/1.1 from an older HAProxy", f"{swarm.hosts.name(PROXY)}: HAProxy 2.6"),
+    ):
+        assert f"{title} {subject}" in shown
+
+
 def check_blocked_port_stops_the_upgrade(swarm):
     versions = list_versions(swarm)
     swarm.hosts.ssh(CLIENT, f"nft '{BLOCK}'")
@@ -148,6 +170,7 @@ def test_upgrade_encrypts_all_traffic_and_restarts_no_task():
     echo = [image for image in images.build() if image.name == "echo:latest"]
     with released_hosts(released.LAST_0_12, 3, echo) as swarm:
         install(swarm)
+        check_required_actions(swarm)
         check_blocked_port_stops_the_upgrade(swarm)
         containers, visitor = list_containers(swarm), Visitor(swarm.hosts)
         with calling(visitor, [PROXY, CLIENT], PORT) as port, calling(visitor, [PROXY], 443) as route:

@@ -45,7 +45,7 @@ def find_work(
         return None
     if lost_node(view.nodes.get(task.node_id)) or not is_enabled(view):
         return None
-    if _runs_once(view, service):
+    if runs_once(view, service):
         is_overdue = 0 < chosen.job_timeout <= now - task.created_at
         return None if is_overdue else ProtectedWork(task, "has not completed")
     if task.status.cause == Cause.INIT_CONTAINER:
@@ -116,7 +116,7 @@ def describe_start_delay(tx: Transaction, service: Service, task: Task) -> str:
     chosen = options(service.spec.labels)
     if not chosen.depends_on or chosen.interruptible or not is_enabled(tx.view):
         return ""
-    if not _runs_once(tx.view, service) and (
+    if not runs_once(tx.view, service) and (
         chosen.pre_start is None or dependencies.is_established(tx.view, service, task.revision_id)
     ):
         return ""
@@ -164,7 +164,8 @@ def is_enabled(view: View) -> bool:
     return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
-def _runs_once(view: View, service: Service) -> bool:
+def runs_once(view: View, service: Service) -> bool:
+    """Return whether the service is work that is protected until it completes."""
     chosen, template = options(service.spec.labels), service.spec.task_template
     if service.one_off is not None:
         return not defaults.container(template).tty

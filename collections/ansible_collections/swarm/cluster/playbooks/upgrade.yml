@@ -46,15 +46,16 @@
         name: swarm.cluster.swarm_agent
         tasks_from: pin.yml
 
+    # Before the checks of ports and encryption, so that a run which they stop has shown the other actions too.
+    - name: Show the required actions that concern this swarm
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: required_actions.yml
+
     - name: Check that no reachable port closes
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: firewall.yml
-
-    - name: Show what changes for the services
-      ansible.builtin.include_role:
-        name: swarm.cluster.swarm_agent
-        tasks_from: preview_waiting.yml
 
     - name: Compare the swarm's encryption with the inventory
       ansible.builtin.import_tasks: tasks/plan_encryption.yml

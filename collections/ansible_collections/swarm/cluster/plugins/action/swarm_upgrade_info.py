@@ -12,16 +12,17 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import read_sources, read_wheel
 
-_PREVIEW = "swarm_agent/data/placement/upgrade_preview.py"
+_PREVIEW = "swarm_agent/diagnostics/upgrade/actions.py"
+_PACKAGES = ("swarm_agent/core/", "swarm_agent/data/", "swarm_agent/diagnostics/upgrade/")
 _MAIN = """
 import json, sys
-from swarm_agent.data.placement.upgrade_preview import find_newly_waiting
-json.dump(find_newly_waiting(**json.load(sys.stdin)), sys.stdout)
+from swarm_agent.diagnostics.upgrade.actions import build_report
+json.dump(build_report(json.load(sys.stdin)), sys.stdout)
 """
 
 
 def build_program(source: Any) -> bytes:
-    """Return a zip application with the preview and the core, or nothing if the source has no preview."""
+    """Return a zip application with the preview and its rules, or nothing if the source has no preview."""
     files = read_wheel(source.wheel) if source.wheel else read_sources(source.path)
     if _PREVIEW not in files:
         return b""
@@ -29,10 +30,7 @@ def build_program(source: Any) -> bytes:
     with zipfile.ZipFile(program, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("__main__.py", _MAIN)
         for name, content in files.items():
-            is_needed = (
-                name == _PREVIEW or name.startswith("swarm_agent/core/") or name.endswith("/__init__.py")
-            )
-            if is_needed and name.endswith(".py"):
+            if name.endswith(".py") and (name.startswith(_PACKAGES) or name.endswith("/__init__.py")):
                 archive.writestr(name, content)
     return program.getvalue()
 
@@ -47,7 +45,7 @@ class ActionModule(ActionBase):
         if not result.pop("needs_program", False):
             return result
         program = build_program(Source(arguments.get("source") or find_source()))
-        if not program:  # that version does not wait either
+        if not program:  # a downgrade has no required actions
             return result
         arguments["program"] = base64.b64encode(program).decode()
         return dict(self._execute_module(module_args=arguments, task_vars=task_vars))

@@ -1,16 +1,16 @@
 #!/usr/bin/python
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
-"""List the services that will begin to wait for their data after an upgrade."""
+"""List the required actions of an upgrade that concern this swarm."""
 
 from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_upgrade_info
-short_description: (Internal) List the services that will begin to wait for their data
+short_description: (Internal) List the required actions of an upgrade that concern this swarm
 version_added: 0.13.0
 description:
-  - Applies the new version's rules to the services and containers of a swarm below feature level 15.
+  - Applies the new version's rules to the state and the hosts of a swarm below feature level 15.
   - Must run on a manager. What cannot be read gets a warning, so that it does not prevent an upgrade.
   - Internal to this collection's playbooks.
 extends_documentation_fragment:
@@ -24,6 +24,10 @@ attributes:
   idempotent:
     support: full
 options:
+  hosts:
+    description: The facts and variables that the rules need, by the host's name.
+    type: dict
+    default: {}
   python:
     description: The installed agent's Python, which has the packages that the rules need.
     type: path
@@ -39,18 +43,18 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Find the services that will begin to wait for their data
+- name: Find the required actions that concern this swarm
   swarm.cluster.swarm_upgrade_info:
   register: upgrade
 """
 
 RETURN = r"""
-waiting:
-  description: The data for which each of these services will wait, by the service's name.
+actions:
+  description: The services, stacks, hosts or identities that each action concerns, by its title.
   returned: success
   type: dict
 lines:
-  description: The same as text, with the way to opt out. Empty if there is no such service.
+  description: The same as text, with the steps to take. Empty if the swarm is upgraded, or cannot be read.
   returned: success
   type: list
   elements: str
@@ -68,47 +72,45 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _com
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
-HEADING = "After the upgrade, these services wait for the node with their data, and no longer start empty:"
-ADVICE = (
-    "If a service's data is only a cache, give it the label swarm-agent.volume-affinity=prefer "
-    "(in a Compose file, under deploy.labels). This restarts no task. "
-    "An empty volume, or a host directory on a network file system, needs no label."
-)
-
 
 def is_upgraded(client: _client.Client) -> bool:
     level = _client.require_manager(client, any_release=True)["Swarm"]["FeatureLevel"]
     return bool(level > _release_check.PREVIOUS)
 
 
-def list_containers(module: AnsibleModule, client: _client.Client) -> Iterator[dict[str, Any]]:
+def list_containers(module: AnsibleModule, client: _client.Client, nodes: list[Any]) -> Iterator[Any]:
     """Yield the containers of all nodes. Only they show the volumes of images."""
-    for node in client.get("/nodes"):
+    for node in nodes:
         if node["Status"]["State"] != "ready":
             continue
         try:
             yield from client.get(f"/swarm-agent/nodes/{node['ID']}/engine/containers", {"all": "1"}) or ()
         except ApiError as error:
             module.warn(
-                f"cannot list the containers on {node['Description']['Hostname']}, so services with "
-                f"anonymous volumes there also begin to wait for their data, but are not listed: {error}"
+                f"cannot list the containers on {node['Description']['Hostname']}, so the required "
+                f"actions may omit services with anonymous volumes or health checks there: {error}"
             )
 
 
-def list_volumes(client: _client.Client) -> list[dict[str, Any]]:
+def list_objects(client: _client.Client, kind: str) -> list[dict[str, Any]]:
     try:
-        return list(client.get("/swarm-agent/volumes"))
+        return list(client.get(f"/swarm-agent/{kind}"))
     except ApiError as error:
-        if error.status != HTTPStatus.NOT_FOUND:  # the first releases track no volumes
+        if error.status != HTTPStatus.NOT_FOUND:  # the first releases lack these objects
             raise
         return []
 
 
-def find_waiting(module: AnsibleModule, client: _client.Client) -> dict[str, list[str]]:
+def fetch_report(module: AnsibleModule, client: _client.Client) -> dict[str, Any]:
+    nodes = client.get("/nodes")
     responses = {
+        "spec": client.get("/swarm")["Spec"],
+        "nodes": nodes,
         "services": client.get("/services"),
-        "containers": list(list_containers(module, client)),
-        "listed": list_volumes(client),
+        "tasks": client.get("/tasks", {"filters": json.dumps({"desired-state": ["running"]})}),
+        "containers": list(list_containers(module, client, nodes)),
+        **{kind: list_objects(client, kind) for kind in ("volumes", "identities", "policies")},
+        "hosts": module.params["hosts"],
     }
     with tempfile.NamedTemporaryFile(suffix=".zip") as program:
         program.write(base64.b64decode(module.params["program"]))
@@ -119,28 +121,25 @@ def find_waiting(module: AnsibleModule, client: _client.Client) -> dict[str, lis
     return dict(json.loads(done.stdout))
 
 
-def format_lines(waiting: dict[str, list[str]]) -> list[str]:
-    rows = [f"  {name}: {', '.join(data)}" for name, data in waiting.items()]
-    return [HEADING, *rows, ADVICE] if rows else []
-
-
 def main() -> None:
     spec = {
         **_client.ARGUMENTS,
+        "hosts": {"type": "dict", "default": {}},
         "python": {"type": "path", "default": "/opt/swarm-agent/current/bin/python3"},
         "source": {"type": "str"},
         "program": {"type": "str", "no_log": True},
     }
     module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
-    client, waiting = _client.Client.of(module), {}
+    client = _client.Client.of(module)
+    report: dict[str, Any] = {"actions": {}, "lines": []}
     try:
         if module.params["program"]:
-            waiting = find_waiting(module, client)
+            report = fetch_report(module, client)
         elif not is_upgraded(client):
-            module.exit_json(changed=False, waiting={}, lines=[], needs_program=True)
+            module.exit_json(changed=False, needs_program=True, **report)
     except (ApiError, OSError) as error:
-        module.warn(f"cannot list the services that will begin to wait for their data: {error}")
-    module.exit_json(changed=False, waiting=waiting, lines=format_lines(waiting))
+        module.warn(f"cannot list the required actions, so read all of them in CHANGELOG.md: {error}")
+    module.exit_json(changed=False, **report)
 
 
 if __name__ == "__main__":

@@ -48,7 +48,9 @@ def get_client(site, service="shop_web"):
 
 
 def query(site, sql):
-    return site.host.docker("exec", get_client(site), *PSQL, sql, "postgres", check=False).strip()
+    """Send it as input, because the engine's events have the command line of an exec."""
+    command = ("exec", "-i", get_client(site), *PSQL[:-1], "-At", "postgres")
+    return site.host.swarm(*command, input=sql, check=False).strip()
 
 
 def test_client_logs_in_and_follows_a_rotation(stack):  # noqa: F811

@@ -539,7 +539,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "The certificate of a host name could not be obtained",
         "clients can connect only while this host name has an earlier certificate that is still valid",
-        "check that {name} reaches port 80 of the proxy hosts, then run swarmctl certificate renew {name}",
+        "check that {name} reaches port 80 of the proxy hosts, or with DNS-01 that the provider accepts its "
+        "secret, then run swarmctl certificate renew {name}",
     ),
     "ROUTE_CERTIFICATE_EXPIRING": Code(
         WARNING,

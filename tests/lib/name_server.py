@@ -1,4 +1,4 @@
-"""Knot as the authoritative server of one zone, and a mock of PowerDNS's API that changes that zone.
+"""Knot as the authoritative server of a zone and a subzone, and a mock of PowerDNS's API in front of it.
 
 RFC 2136 needs port 53, so use them in a network namespace. Knot has no recursion or forwarding.
 """
@@ -33,10 +33,14 @@ acl:
   - id: update
     key: acme
     action: update
+template:
+  - id: default
+    file: {folder}/zone
+    zonefile-sync: -1
+    acl: update
 zone:
   - domain: {zone}
-    file: {folder}/zone
-    acl: update
+  - domain: _acme-challenge.delegated.{zone}
 """
 
 
@@ -48,7 +52,8 @@ class NameServer:
     def run(self, folder):
         folder = folder / self.address
         folder.mkdir()
-        records = f"@ 60 SOA ns hostmaster 1 60 60 60 60\n@ 60 NS ns\nns 60 A {self.address}\n"
+        name = f"ns.{self.zone}."
+        records = f"@ 60 SOA {name} hostmaster 1 60 60 60 60\n@ 60 NS {name}\nns 60 A {self.address}\n"
         (folder / "zone").write_text(records)
         (folder / "knot.conf").write_text(_CONFIGURATION.format(folder=folder, key=KEY, **vars(self)))
         command = [*build_command("knot", "usr/sbin/knotd"), "--config", folder / "knot.conf"]

@@ -142,15 +142,15 @@ def _decide_certificate(state: NameState, now: int) -> CertificateStep:
         return (
             _wait(until, "its route may return") if now < until else CertificateStep(CertificateAction.DELETE)
         )
+    expiry = record.current.not_after if record.current is not None else 0
     if source.error:
         if (record.issuance.source, record.issuance.error) != (source.id, source.error):
             return CertificateStep(CertificateAction.RECORD_ERROR)
-        expiry = record.current.not_after if record.current is not None else 0
         return _wait(expiry if now < expiry else 0, source.error)
     if source.kind == DNS and copy_original(state, now) != record:
         return CertificateStep(CertificateAction.COPY)
     if state.is_rehearsal and source.kind in (ACME, DNS):
-        return _wait(record.current.not_after if record.current else 0, "the swarm is a rehearsal")
+        return _wait(expiry if now < expiry else 0, "the swarm is a rehearsal")
     return _renew(state, source, now)
 
 

@@ -17,7 +17,7 @@ from swarm_agent.https.certificates.jobs import (
     PlaceOrder,
     RenewalWindow,
 )
-from tests.lib.sim_acme import SimAcme
+from tests.lib.sim_acme import DIRECTORY, SimAcme
 from tests.lib.sim_cluster import service_spec, simulation
 from tests.sim.diagnostics.test_sim_notifications import list_codes as list_all_codes
 from tests.sim.diagnostics.test_sim_notifications import replace_leader
@@ -79,6 +79,25 @@ def test_leader_lost_during_an_order_costs_no_second_certificate(step):
         await replace_leader(cluster)
         assert [(await wait_for_certificate(cluster)).chain] == list(acme.issued.values())
         assert len(acme.orders) == (1 if step is FinishOrder else 2)
+
+    play(story, managers=3)
+
+
+@pytest.mark.slow
+def test_new_leader_finishes_a_wildcard_and_removes_its_txt_record():
+    async def story(cluster, acme):
+        await cluster.api("POST", "/secrets/create", {"Name": "dns", "Data": "YT1i"})
+        dns = {"DNSProvider": "ddns", "DNSSecret": "dns", "DNSNames": ["*.example.com"]}
+        await cluster.api("POST", "/swarm-agent/acme", {"Directory": DIRECTORY, "AgreeToTerms": True, **dns})
+        await wait_for_job(cluster, acme, FinishOrder)
+        acme.holding = {FinishOrder}
+        await cluster.until("the TXT record", lambda: "" if acme.published else "none")
+        acme.holding = set()
+        await replace_leader(cluster)
+        await deploy(cluster)
+        assert [(await wait_for_certificate(cluster)).chain] == list(acme.issued.values())
+        await cluster.until("its removal", lambda: "it exists" if acme.published else "")
+        assert acme.orders == ["*.example.com"]
 
     play(story, managers=3)
 

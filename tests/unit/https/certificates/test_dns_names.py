@@ -10,12 +10,18 @@ from msgspec.structs import replace
 
 from swarm_agent.access.identities.visibility import ReadScope, select_rows
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, SecretSpec
-from swarm_agent.core.objects.stored.certificate_records import DnsProvider
+from swarm_agent.core.objects.stored.certificate_records import (
+    DnsChallenge,
+    DnsProvider,
+    IssuedCertificate,
+    SiteCertificate,
+)
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.https.api.certificate_views import describe_certificate, describe_certificates
 from swarm_agent.https.certificates import dns_client, dns_settings, jobs, rules, settings
 from swarm_agent.https.certificates.jobs import JobResult
+from swarm_agent.https.certificates.sources import CertificateSource
 from tests.ansible.in_process import Modules
 from tests.unit.core.api import backend_double
 from tests.unit.https.api.test_certificates import ACME, deploy
@@ -163,6 +169,17 @@ def test_failed_removal_is_shown_and_delays_no_renewal():
         assert (view.state, view.error, len(acme.issued)) == ("valid", "no", 2)
 
     play(story)
+
+
+def test_rehearsal_leaves_the_provider_alone_and_does_not_poll_an_expired_certificate():
+    provider = DnsProvider(name="ddns", secret="dns")
+    record = SiteCertificate(
+        id=ORIGINAL,
+        current=IssuedCertificate(source="acme", chain=b"", key=b"", issuer="", not_before=1, not_after=2),
+        challenges=(DnsChallenge(order_url="ended", value="v", provider=provider),),
+    )
+    state = rules.NameState(record, CertificateSource("acme", provider=provider), is_rehearsal=True)
+    assert rules.decide(state, 3)[:2] == (rules.CertificateAction.WAIT, 0)
 
 
 @pytest.mark.parametrize(

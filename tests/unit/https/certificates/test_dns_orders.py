@@ -153,6 +153,9 @@ async def observe_the_authoritative_servers(lab):
         open_record("").remove(is_settled=False)
     open_record("").remove(is_settled=True)
 
+    open_record(host="delegated.example.com").add()
+    assert lab.server.list_texts("_acme-challenge.delegated.example.com") == ['"v"']
+
     lab.server.replace("*.example.com", "CNAME", "lb.example.net.")
     lab.server.replace("ns.example.com", "A", "127.0.0.1", "127.0.0.3", "127.0.0.4")  # the last one is down
     with NameServer(address="127.0.0.3").run(lab.folder) as secondary:

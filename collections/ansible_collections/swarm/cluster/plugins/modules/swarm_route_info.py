@@ -72,7 +72,7 @@ routes:
 certificates:
   description:
     - One for each host name. C(State) is V(pending), V(valid), V(expiring), V(expired) or V(failed).
-      C(Source) is V(acme), V(private) or V(secret).
+      C(Source) is V(acme), V(dns) for ACME through DNS-01, V(private) or V(secret).
   returned: success
   type: list
   elements: dict

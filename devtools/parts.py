@@ -289,7 +289,7 @@ _FEATURES = (
         "https",
         "long",
         10,
-        f"{HOSTS} rsync node",
+        f"{HOSTS} rsync node {BROWSER}",
         UNPACK,
         env=_PREINSTALLED,
         split="loadfile",

@@ -15,7 +15,7 @@ from swarm_agent.data.findings import volumes
 from swarm_agent.data.operations import admission as volume_admission
 from swarm_agent.data.operations import server_admission
 from swarm_agent.data.placement.predecessors import record_predecessors
-from swarm_agent.https.control import http_admission, route_secrets
+from swarm_agent.https.control import http_admission, maintenance, proxy_needs, route_secrets
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
 from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels
@@ -29,20 +29,24 @@ ADMISSION = Admission(
         Rule(ServiceSpec, standby_needs.check_spec, is_early=True),
         Rule(changes.ServiceTransition, takeover_guard.check_change),
         Rule(Service, http_admission.check_service, is_early=True),
+        Rule(Service, maintenance.check_service, is_early=True),
+        Rule(Service, proxy_needs.check_service),
         Rule(Service, volume_admission.check_service),
         Rule(changes.DeclaredService, server_admission.check_service),
         Rule(Node, http_admission.check_node, is_early=True),
+        Rule(Node, proxy_needs.check_node),
         Rule(Node, catalog.check_demotion),
         Rule(changes.NodeRemoval, volume_admission.check_node_removal),
         Rule(Config, takeover_guard.check_journal_kept),
         Rule(Content, references.check_new_version),
         Rule(Content, route_secrets.check_new_version),
+        Rule(Content, maintenance.check_new_version),
         Rule(changes.SecretRemoval, takeover_guard.check_journal_unused, is_early=True),
         Rule(changes.SecretRemoval, state_backups.check_secret_unused),
         Rule(ClusterSpec, backups.check_swarm),
         Rule(ClusterSpec, state_backups.check_swarm),
     ),
-    secret_uses=(backups.uses_secret, route_secrets.uses_secret),
+    secret_uses=(backups.uses_secret, route_secrets.uses_secret, maintenance.uses_config),
     probes=(
         check_new_servers,
         check_volume_labels,

@@ -9,6 +9,7 @@ swarm = test_outcomes.swarm
 BACKUP = {"swarm-agent.volume.backup.target": "far", "swarm-agent.volume.backup.consistency": "stop"}
 AUTH = {**test_outcomes.ROUTE, "swarm-agent.http.auth": "secret:users"}
 CERTIFICATE = {**test_outcomes.ROUTE, "swarm-agent.http.certificate": "secret:pem"}
+PAGE = {**test_outcomes.ROUTE, "swarm-agent.http.maintenance-page": "config:page"}
 PASSWORD = {
     "swarm-agent.volume.backup.repository": "s3:https://storage.invalid/all",
     "swarm-agent.volume.backup.consistency": "stop",
@@ -25,7 +26,12 @@ def newest_level(swarm):
 @pytest.mark.parametrize("module", ["service", "stack"])
 @pytest.mark.parametrize(
     ("labels", "missing"),
-    [(AUTH, "secret users"), (BACKUP, "backup target far"), (PASSWORD, "secret restic")],
+    [
+        (AUTH, "secret users"),
+        (BACKUP, "backup target far"),
+        (PASSWORD, "secret restic"),
+        (PAGE, "config page"),
+    ],
 )
 def test_object_that_a_label_names_may_be_missing_only_in_check_mode(swarm, module, labels, missing):
     def apply(labels, **options):

@@ -320,6 +320,13 @@ def test_secrets_of_backup_targets_and_routes_are_not_pruned(lists):
     ]
 
 
+def test_maintenance_page_is_not_pruned(lists):
+    lists.converge(configs=[{"name": name, "data": "text"} for name in ("page", "unused")])
+    labels = {**test_outcomes.ROUTE, "swarm-agent.http.maintenance-page": "config:page"}
+    assert not lists.swarm.declare("web:1", labels=labels, wait=False).get("failed")
+    assert lists.converge(configs=[], prune=True)["changes"] == ["remove config unused"]
+
+
 def test_secret_of_the_last_good_deployment_is_not_pruned(lists):
     lists.converge(secrets=[{"name": "key", "data": PASSWORD}])
     good = stack({"web": {"image": "web:1", "secrets": ["key"]}}, secrets={"key": {"external": True}})

@@ -306,3 +306,4 @@ def _list_references(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
     yield from (("secret", spec.labels[label]) for label in _SECRET_LABELS if label in spec.labels)
     for name in http_routes.list_secrets(spec.labels, "certificate", "auth").values():
         yield "secret", name
+    yield from (("config", name) for name in http_routes.list_pages(spec.labels).values())

@@ -123,5 +123,10 @@ def _apply_rule(scope: Scope, label: ServiceLabel, value: str, labels: Mapping[s
                 listed += references.list_certificates(scope.allowed)
             if secret is not None and not references.is_usable(scope, secret, listed):
                 yield f"secret {name} neither belongs to the stack nor is in the policy's secrets"
+        case LabelRule.CONFIG:
+            name = value.partition(":")[2]
+            config = _resolve(scope, scope.view.configs, name)
+            if config is not None and not references.is_usable(scope, config, scope.allowed.configs):
+                yield f"config {name} neither belongs to the stack nor is in the policy's configs"
         case _:
             assert_never(label.rule)

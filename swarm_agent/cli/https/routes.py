@@ -12,7 +12,14 @@ from swarm_agent.cli.https import access_log
 from swarm_agent.cli.https.certificates import print_errors
 from swarm_agent.cli.terminal import print_table
 
-_NOTES = {"StripPath": "path stripped", "Auth": "password", "Allow": "allow list", "Sticky": "sticky"}
+_NOTES = {
+    "StripPath": "path stripped",
+    "Auth": "password",
+    "Allow": "allow list",
+    "Sticky": "sticky",
+    "Compress": "compressed",
+    "Maintenance": "maintenance",
+}
 _HEADERS = ("ROUTE", "SERVICE", "TASKS", "CERTIFICATE", "EXPIRES", "REQ/S", "ERRORS/S", "LATENCY")
 
 
@@ -35,7 +42,7 @@ def _format_target(route: dict[str, Any], host: str) -> tuple[str, str]:
     if host not in route["Hosts"]:
         return f"redirect to {next(name for name in route['Hosts'] if '*' not in name)}", ""
     notes = [route["Protocol"]] if route["Protocol"] != "http" else []
-    notes += (note for key, note in _NOTES.items() if route[key])
+    notes += (note for key, note in _NOTES.items() if route.get(key))
     suffix = f" ({', '.join(notes)})" if notes else ""
     return f"{route['Service']}:{route['Port']}{suffix}", str(route["ReadyTasks"])
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.labels.http_routes import list_closed_urls
 from swarm_agent.core.objects.labels.options import ROUTE_ERRORS, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.deployment_records import RouteErrors
@@ -57,7 +58,12 @@ def describe_inherited(service: Service) -> str:
 
 def list_warnings(view: View, service: Service) -> list[str]:
     text = "" if is_fatal(service) else _describe(service) or _describe_refused_check(view, service)
-    return [f"service {service.spec.name}: {text}"] if text else []
+    return [f"service {service.spec.name}: {one}" for one in (text, _describe_maintenance(service)) if one]
+
+
+def _describe_maintenance(service: Service) -> str:
+    urls = ", ".join(list_closed_urls(service.spec.labels))
+    return urls and f"maintenance is on for {urls}, so clients get status 503 and do not test this release"
 
 
 def _describe_refused_check(view: View, service: Service) -> str:
@@ -96,4 +102,4 @@ def _describe(service: Service) -> str:
     past = (
         "and the previous release had failed too" if errors.broken_by else "which the previous release served"
     )
-    return f"{figures}, {past} (for a maintenance page, set the label {ROUTE_ERRORS}{owner} to ignore)"
+    return f"{figures}, {past} (if that is intended, set the label {ROUTE_ERRORS}{owner} to ignore)"

@@ -20,7 +20,7 @@ from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.images import shorten_digest
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.labels.finishing import can_finish
-from swarm_agent.core.objects.labels.http_routes import list_urls
+from swarm_agent.core.objects.labels.http_routes import list_closed_urls, list_urls
 from swarm_agent.core.objects.samples import get_resources
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -80,6 +80,7 @@ class ServiceStory(Fact, frozen=True):
     attempts: tuple[PastTaskFact, ...]  # tasks that have ended, newest first
     scalings: tuple[ScalingDecision, ...] = ()  # oldest first
     urls: tuple[str, ...] = ()  # of its route
+    closed_urls: tuple[str, ...] = ()  # those in maintenance
     stack: str = ""
 
 
@@ -147,6 +148,7 @@ def service(
         notes=tuple(n for n in drop_repeated(told.notes, selected) if not n.endswith(decided)),
         scalings=scalings,
         urls=tuple(list_urls(found.spec.labels)),
+        closed_urls=tuple(list_closed_urls(found.spec.labels)),
         stack=found.spec.labels.get(STACK_LABEL, ""),
         tasks=tuple(rows),
         updated=sum(task.status.state == TaskState.RUNNING and up_to_date(store, task) for task in tasks),

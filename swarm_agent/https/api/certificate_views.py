@@ -91,6 +91,8 @@ class HttpRouteView(_Json, frozen=True):
     auth: str = ""
     allow: tuple[str, ...] = ()
     sticky: bool = False
+    compress: bool = False
+    maintenance: bool = False
 
 
 def describe_certificates(store: Store, now: int) -> CertificatesView:
@@ -167,6 +169,8 @@ def describe_route(
         route.auth,
         route.allow,
         route.sticky,
+        route.compress,
+        route.maintenance,
     )
 
 

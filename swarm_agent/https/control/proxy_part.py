@@ -23,8 +23,9 @@ from swarm_agent.core.objects.labels.http_routes import (
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
-from swarm_agent.core.objects.stored.records import Node, Revision, Secret, Service
+from swarm_agent.core.objects.stored.records import Config, Node, Revision, Secret, Service
 from swarm_agent.core.store import Change, Store
+from swarm_agent.https.control.maintenance import read_page
 from swarm_agent.https.control.route_secrets import read_users
 
 
@@ -72,9 +73,9 @@ class ProxyPart:
                 self._derive_certificate(certificate.id)
             case CertificateIssuers():
                 self._derive_settings()
-            case Secret() | StackPolicy():
+            case Secret() | Config() | StackPolicy():
                 for service_id, routes in list(self._routes.items()):
-                    if any(route.auth for route in routes):
+                    if any(route.auth or route.maintenance_page for route in routes):
                         self._derive_routes(service_id)
             case _:
                 pass
@@ -100,6 +101,10 @@ class ProxyPart:
             users = RouteUsers(read_users(self._store, service, route.auth)) if route.auth else None
         except ValueError:  # ROUTE_UNAVAILABLE reports it
             users = RouteUsers({})
+        try:
+            page = read_page(self._store, service, route.maintenance_page) if route.maintenance_page else b""
+        except ValueError:  # the service has a warning
+            page = b""
         return ProxyRoute(
             route.format_id(service.id),
             service.spec.name or "",
@@ -112,6 +117,10 @@ class ProxyPart:
             users,
             log_all=route.log == "all",
             sticky=route.sticky,
+            compress=route.compress,
+            headers=route.headers,
+            maintenance=route.maintenance,
+            page=page,
         )
 
     def _derive_certificate(self, host: str) -> None:

@@ -24,7 +24,7 @@ def _build_check(store: Store, service: Service, task: Task) -> readiness.ReadyC
     chosen, revision = options(service.spec.labels), store.revisions.get(task.revision_id)
     if revision is None or task.status.state >= TaskState.RUNNING:
         return None
-    if chosen.ready_path == readiness.AUTO and chosen.route_errors == "ignore":  # a maintenance page
+    if chosen.ready_path == readiness.AUTO and chosen.route_errors == "ignore":  # it may respond with 503
         return None
     requests = readiness.list_requests(chosen.ready_path, chosen.routes)
     old = [
@@ -36,9 +36,11 @@ def _build_check(store: Store, service: Service, task: Task) -> readiness.ReadyC
     ]
     if service.update_status is not None and service.update_status.state.startswith("rollback"):
         old = [other for other in old if other.ready]  # nothing follows a rollback that keeps the site down
+    # In maintenance, the request stands in for those of clients, which a health check cannot do.
+    stands_in = chosen.route_errors == "fail" and any(route.maintenance for route in chosen.routes)
     return readiness.ReadyCheck(
         tuple(one for one in requests if (one.port, one.protocol) in revision.listeners),
-        is_stated=chosen.ready_path != readiness.AUTO,
+        is_stated=chosen.ready_path != readiness.AUTO or stands_in,
         replaces=bool(old),
         old_address=next((other.node_address for other in old if other.ready), ""),
     )

@@ -46,6 +46,8 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
     """``others``: the service's other findings. Tasks that are still starting in time raise none."""
     if not (subject := _format_url(service)):
         return
+    open_urls = [one.url for one in options(service.spec.labels).routes if not one.maintenance]
+    subject = next(iter(open_urls), subject)
     name = service.spec.name or ""
     proxies = _list_proxies(view)
     tasks = list(view.tasks.by("service", service.id))
@@ -61,7 +63,7 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
         route = next(one for one in options(service.spec.labels).routes if one.format_label("auth") in errors)
         subject, cause = route.url, errors[route.format_label("auth")]
         fix, down = "put the output of htpasswd -nB USER into the secret", True
-    elif any(task.ready for task in tasks):
+    elif not open_urls or any(task.ready for task in tasks):
         return
     elif overdue := [task for task in tasks if live(task) and _is_overdue(service, task, now)]:
         cause, fix, down = f"its task is {overdue[0].status.message}", LISTEN_FIX, True
@@ -104,7 +106,7 @@ def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator
         if not ready or not _format_url(service):
             continue
         name, found = service.spec.name or "", []
-        for route in options(service.spec.labels).routes:
+        for route in (one for one in options(service.spec.labels).routes if not one.maintenance):
             sockets = [closed.get((task.id, f"port {_get_port(view, task, route)}/tcp")) for task in ready]
             if all(sockets):
                 what = f"{route.url} is unavailable: no task accepts connections on {sockets[0]}"

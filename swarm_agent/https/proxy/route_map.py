@@ -4,9 +4,11 @@ Routes and their restrictions are in this one map, so that they change together.
 
     HOST/                BACKEND:HOLD_MS:ROUTE_ID                          a plain route
     HOST/PATH/           BACKEND:HOLD_MS:ROUTE_ID:confined=1               a plain route with a path
+    HOST/                BACKEND:HOLD_MS:ROUTE_ID:page=DIGEST              a plain route with a page
     HOST/PATH/           script:HOLD_MS:ROUTE_ID:backend=B,NAME=VALUE...   any other
     :folded:HOST/PATH/   PATH/                                             a guarded route, in lower case
     :allow:DIGEST:BITS   -                                                 a subnet of an allow list
+    :text:DIGEST:N:      +BASE64, or .BASE64 for the last                  a part of a page, or of headers
 
 No request has a key that begins with a colon. No backend is named ``script``, so a request fails unless the
 script has admitted it, also in a process with an older configuration.
@@ -14,6 +16,7 @@ script has admitted it, also in a process with an older configuration.
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import ipaddress
 import re
@@ -25,6 +28,7 @@ from swarm_agent.core.objects.labels.http_routes import is_wildcard, to_wildcard
 
 _SCRIPT = "script"
 CONFINED = "confined=1"
+_PART_BYTES = 3000
 
 
 def build_lines(routes: Sequence[ProxyRoute], backends: Mapping[str, str]) -> list[str]:
@@ -40,6 +44,8 @@ def build_lines(routes: Sequence[ProxyRoute], backends: Mapping[str, str]) -> li
     for ranges in {route.allow for route in routes}:
         digest = _digest(ranges)
         entries |= {f":allow:{digest}:{_format_bits(subnet)}": "-" for subnet in ranges}
+    for text in {text for route in routes for text in (route.page, _format_headers(route)) if text}:
+        entries.update(_list_parts(text))
     # HAProxy 2.6 takes the longest prefix. The order gives the same result where the first match counts.
     return [f"{key} {entries[key]}" for key in sorted(entries, reverse=True)]
 
@@ -69,13 +75,18 @@ def _list_entries(route: ProxyRoute, backend: str, guarded: set[str]) -> Iterato
         "strip": route.path if route.strip_path else "",
         # Routes can share a host name, so each has its own cookie.
         "cookie": f"swarm-task-{_digest(route.id)[:8]}" if route.sticky else "",
+        "headers": _digest(_format_headers(route)) if route.headers else "",
+        "maintenance": "1" if route.maintenance else "",
     }
+    # With these alone, an ordinary request for a ready task needs no script.
+    plain = [f"page={_digest(route.page)}"] if route.page else []
+    plain += [CONFINED] if route.path else []
     for host in route.hosts:
         settings["guard"] = folded if host in guarded else ""
         text = "".join(f",{name}={value}" for name, value in settings.items() if value)
         value = f"{_SCRIPT}:{common}:backend={backend}{text}" if text else f"{backend}:{common}"
-        if route.path:
-            value += f",{CONFINED}" if text else f":{CONFINED}"
+        if plain:
+            value += ("," if text else ":") + ",".join(plain)
         yield f"{host}{route.path}/", value
         if host in guarded:
             yield f":folded:{host}{folded}", folded
@@ -84,9 +95,22 @@ def _list_entries(route: ProxyRoute, backend: str, guarded: set[str]) -> Iterato
         yield f"{host}{route.path}/", f"{_SCRIPT}:{common}:redirect={target}"
 
 
+def _format_headers(route: ProxyRoute) -> bytes:
+    return "".join(f"{name}:{value}\n" for name, value in route.headers).encode()
+
+
+def _list_parts(text: bytes) -> Iterator[tuple[str, str]]:
+    """Yield the entries of a user's text. Only the script decodes them, so HAProxy interprets nothing."""
+    digest = _digest(text)
+    for number, start in enumerate(range(0, len(text), _PART_BYTES)):
+        end = start + _PART_BYTES
+        mark = "+" if end < len(text) else "."
+        yield f":text:{digest}:{number}:", mark + base64.b64encode(text[start:end]).decode()
+
+
 def parse_backends(lines: Iterable[str]) -> dict[str, str]:
     """Return the backend of each route, by id."""
-    found = (re.search(r" (b\d+)?\w*:\d+:([^:]+)(?::backend=(b\d+))?", line) for line in lines)
+    found = (re.search(r" ([bz]\d+)?\w*:\d+:([^:]+)(?::backend=([bz]\d+))?", line) for line in lines)
     return {match[2]: backend for match in found if match and (backend := match[1] or match[3])}
 
 

@@ -14,7 +14,8 @@ from enum import Enum
 
 from swarm_agent.core.network.host.avoidance import UnreachablePeers
 from swarm_agent.core.network.model.proxy_view import ProxyRoute, ProxyTarget
-from swarm_agent.https.proxy.configuration import BACKENDS
+from swarm_agent.https.proxy.compression import is_compressing
+from swarm_agent.https.proxy.configuration import BACKENDS, COMPRESSING_BACKENDS
 
 
 class TargetState(Enum):
@@ -37,15 +38,29 @@ def classify_targets(targets: Collection[ProxyTarget], peers: UnreachablePeers) 
 
 
 def assign_backends(
-    routes: Iterable[ProxyRoute], current: Mapping[str, str], occupied: Collection[str]
+    routes: Iterable[ProxyRoute],
+    current: Mapping[str, str],
+    occupied: Collection[str],
+    *,
+    can_compress: bool = True,
 ) -> dict[str, str]:
     """Return the backend of each route, by id.
 
     A backend in ``current`` is not given to another route, even if its own is gone: HAProxy still sends
     it that route's requests. A route that finds none is left for the next pass. Backends that are
-    ``occupied`` by the servers of a removed route are taken last.
+    ``occupied`` by the servers of a removed route are taken last. A route moves when it starts or stops
+    compressing.
     """
     taken = set(current.values())
-    free = iter(sorted((name for name in BACKENDS if name not in taken), key=occupied.__contains__))
-    assigned = ((route.id, current.get(route.id) or next(free, "")) for route in routes)
-    return {route_id: backend for route_id, backend in assigned if backend}
+    free = {
+        compresses: iter(sorted((name for name in names if name not in taken), key=occupied.__contains__))
+        for compresses, names in ((False, BACKENDS), (True, COMPRESSING_BACKENDS))
+    }
+    assigned = {}
+    for route in routes:
+        backend, compresses = current.get(route.id, ""), route.compress and can_compress
+        if not backend or is_compressing(backend) != compresses:
+            backend = next(free[compresses], backend) or next(free[False], "")
+        if backend:
+            assigned[route.id] = backend
+    return assigned

@@ -27,6 +27,7 @@ from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import volume_data, volumes
+from swarm_agent.https.control import maintenance
 from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,
@@ -265,6 +266,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Warnings": [
             *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
             *route_errors.list_warnings(store, service),
+            *maintenance.list_warnings(store, service),
             *closed_ports.list_warnings(store, service),
             *start_warnings.list_warnings(store, service, now or store.now),
             *certificates.list_warnings(store, service, now or store.now),

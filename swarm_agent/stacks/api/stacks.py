@@ -22,7 +22,7 @@ from swarm_agent.core.objects import features, limits
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.core.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.labels.http_routes import list_urls
+from swarm_agent.core.objects.labels.http_routes import list_closed_urls, list_urls
 from swarm_agent.core.objects.spec import stack_checks
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
@@ -249,6 +249,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
     deployments = refresh(store, stack, now or store.now).deployments if stack is not None else ()
+    closed = [url for one in services for url in list_closed_urls(one.spec.labels)]
     return {
         "Name": wanted,
         "Services": describe_services(store, stack, services, now),
@@ -274,6 +275,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
             for d in deployments
         ],
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
+        **({"Maintenance": closed} if closed else {}),
         **({"Backups": stores} if (stores := describe_stores(store, wanted, now or store.now)) else {}),
         **standbys.describe(standbys.build_report(store, services, now or store.now)),
         **({"Failovers": msgspec.to_builtins(past)} if (past := show_failovers(store, wanted)) else {}),

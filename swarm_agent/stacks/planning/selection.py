@@ -17,6 +17,7 @@ from swarm_agent.core.control.names import meant, named_service
 from swarm_agent.core.control.references import dealt_with, references
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.core.objects.labels.http_routes import list_pages
 from swarm_agent.core.objects.labels.options import PREFIX, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
@@ -64,6 +65,8 @@ def narrow(stack: str, spec: StackSpec, selected: Collection[str]) -> StackSpec:
     used = {(ref.kind, ref.name) for container in containers for ref in references(container)}
     for name in (name for one in services for name in _list_labelled_secrets(one)):
         used |= {("secret", name), ("secret", f"{stack}_{name}")}
+    for name in (name for one in services for name in list_pages(one.labels).values()):
+        used |= {("config", name), ("config", f"{stack}_{name}")}
     return replace(
         spec,
         services=services,

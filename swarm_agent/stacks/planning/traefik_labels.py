@@ -11,6 +11,7 @@ _MAX_VALUE = 1000
 _MATCHER = re.compile(r"(?<![!\w])(Host|PathPrefix)\(([^()]*)\)")
 _MIDDLEWARES = {
     "basicauth": ("auth", "secret:HTPASSWD_SECRET"),  # the original has password hashes
+    "compress": ("compress", "true"),
     "stripprefix": ("strip-path", "true"),
 }
 

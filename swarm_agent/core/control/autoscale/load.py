@@ -14,7 +14,7 @@ from swarm_agent.core.control.orchestrator.update import going, is_unfinished
 from swarm_agent.core.control.replica_count import get_minimum
 from swarm_agent.core.control.tasks import at_work, lost_node
 from swarm_agent.core.objects.labels.autoscale_options import MAX_REPLICAS, Autoscaling
-from swarm_agent.core.objects.labels.http_routes import is_proxy
+from swarm_agent.core.objects.labels.http_routes import is_proxy, list_closed_urls
 from swarm_agent.core.objects.samples import SAMPLE_INTERVAL_S, NodeSample, get_resources
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -46,6 +46,8 @@ def observe(
         loads.append(measure_cpu(view, service, settings.cpu, samples, now))
     if settings.requests:
         loads.append(measure_requests(view, service, settings.requests, samples))
+    if list_closed_urls(service.spec.labels):  # the load returns when the maintenance ends
+        loads = [one and one._replace(unknown=MAX_REPLICAS) for one in loads]
     return ScalingObservation(
         count, get_minimum(service.spec, settings), ceiling, loads, is_unfinished(service)
     )

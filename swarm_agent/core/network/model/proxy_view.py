@@ -29,6 +29,10 @@ class ProxyRoute(Struct, frozen=True, array_like=True):
     users: RouteUsers | None = None  # None: no password is needed
     log_all: bool = False
     sticky: bool = False
+    compress: bool = False
+    headers: tuple[tuple[str, str], ...] = ()
+    maintenance: bool = False
+    page: bytes = b""  # in maintenance, and without a ready task; empty: the proxy's own
 
     @property
     def service_id(self) -> str:

@@ -73,6 +73,10 @@ class HttpRoute(NamedTuple):
     allow: tuple[str, ...] = ()  # subnets; empty: every client
     log: str = "errors"
     sticky: bool = False
+    compress: bool = False
+    headers: tuple[tuple[str, str], ...] = ()  # names in lower case, and values
+    maintenance: bool = False
+    maintenance_page: str = ""  # the name of a config
 
     @property
     def listener(self) -> TaskListener:
@@ -329,6 +333,19 @@ def list_secrets(labels: Mapping[str, str], *keys: str) -> dict[str, str]:
     return {
         one: labels[one].partition(":")[2] for one in named if labels.get(one, "").startswith(f"{SECRET}:")
     }
+
+
+def list_pages(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the names of the configs that are maintenance pages, by label."""
+    named = (f"{prefix}maintenance-page" for prefix in _list_prefixes(labels))
+    return {one: labels[one].partition(":")[2] for one in named if one in labels}
+
+
+def list_closed_urls(labels: Mapping[str, str]) -> list[str]:
+    """Return the addresses of the routes that are in maintenance."""
+    closed = (one for one in _list_prefixes(labels) if labels.get(f"{one}maintenance") == "true")
+    claims = (one for prefix in closed for one in _list_route_claims(labels, prefix, ("hosts",)))
+    return [f"https://{host}{path}" for host, path in claims]
 
 
 def _list_prefixes(labels: Mapping[str, str]) -> list[str]:

@@ -24,6 +24,7 @@ class LabelRule(enum.Enum):
     HOST_PATHS = enum.auto()
     BACKUP_TARGET = enum.auto()
     HOSTS = enum.auto()
+    CONFIG = enum.auto()
     SECRET = enum.auto()
 
 

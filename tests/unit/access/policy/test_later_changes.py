@@ -10,6 +10,7 @@ from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPoli
 from swarm_agent.data.engine.holds import replace_tasks
 from swarm_agent.data.operations.controllers import _move_slot
 from swarm_agent.https.certificates.sources import select_source
+from swarm_agent.https.control.maintenance import find_config
 from tests.unit.access.policy.swarm import build_service, build_store, check, put
 from tests.unit.access.policy.test_writes import POLICIES, ROOT, run
 from tests.unit.access.policy.test_writes import build_service as build_web
@@ -24,6 +25,18 @@ def test_certificate_never_comes_from_a_foreign_secret(name, content):
     put(store, build_service(labels={f"swarm-agent.http.{key}": value for key, value in labels.items()}))
     source = select_source(store, "shop.example.com", 0)
     assert (source.detail, bool(source.error)) == (content, not content)
+
+
+@pytest.mark.parametrize(
+    ("name", "found"), [("conf", "shop-config"), ("ca", "ca-config"), ("blog_conf", None)]
+)
+def test_maintenance_page_is_a_use_of_its_config(name, found):
+    store = build_store(configs=("ca",))
+    route = {"hosts": "shop.example.com", "port": "80", "maintenance-page": f"config:{name}"}
+    labels = {f"swarm-agent.http.{key}": value for key, value in route.items()}
+    assert (check(store, labels=labels) == []) == bool(found)
+    config = find_config(store, build_service(labels=labels), name)
+    assert (config and config.id) == found
 
 
 def test_listed_certificate_serves_routes_but_no_task_or_password_check():

@@ -148,6 +148,17 @@ def test_quota_lowers_the_ceiling(tmp_path):
     run(tmp_path, story)
 
 
+def test_maintenance_leaves_the_load_unknown(tmp_path):
+    async def story(shop):
+        route = {"hosts": "shop.example.com", "port": "80", "maintenance": "true"}
+        route = {f"swarm-agent.http.{key}": value for key, value in route.items()}
+        await shop.deploy(build_spec(labels={**route, f"{A}.max": "9", f"{A}.requests": "50"}))
+        shop.home.backend.put(replace(a_node("b", "b"), spec=NodeSpec(labels={"swarm-agent.proxy": "true"})))
+        assert shop.observe({"b": NodeSample(UsageSample())}).loads[0].unknown > 9
+
+    run(tmp_path, story)
+
+
 def test_requests_are_summed_over_proxy_hosts_and_unknown_without_one(tmp_path):
     async def story(shop):
         route = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": "80"}

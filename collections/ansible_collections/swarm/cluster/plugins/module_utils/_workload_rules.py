@@ -88,12 +88,25 @@ def _list_label_secrets(service: Json) -> set[Key]:
     return {("secret", name.lower()) for name in names}
 
 
+def _list_pages(service: Json) -> set[Key]:
+    """Return the configs that the labels of maintenance pages may refer to."""
+    labels = service.get("Labels") or {}
+    names = {
+        value.removeprefix("config:")
+        for label, value in labels.items()
+        if label.startswith("swarm-agent.http.") and label.endswith(".maintenance-page")
+    }
+    if stack := labels.get(STACK_LABEL):
+        names |= {f"{stack}_{name}" for name in names}
+    return {("config", name.lower()) for name in names}
+
+
 def map_users(services: Iterable[Json], swarm_labels: Mapping[str, str], objects: Objects) -> dict[Key, str]:
     """Return a user of each network, secret and config that has one."""
     users = {
         key: f"service {service['Name']}"
         for service in services
-        for key in list_references(service, objects) | _list_label_secrets(service)
+        for key in list_references(service, objects) | _list_label_secrets(service) | _list_pages(service)
     }
     for label, value in swarm_labels.items():
         if match := _TARGET_LABEL.fullmatch(label):

@@ -319,3 +319,11 @@ def test_last_proxy_of_a_route_gets_a_warning(world, proxies, labels, count):
         world.edit(world.node(name), spec=NodeSpec(labels={PROXY_LABEL: "true"}))
     world.declare("web", labels=labels and labels | label("http.port=80"))
     assert len(world.plan(ABSENT).notes) == count
+
+
+@pytest.mark.parametrize(("since", "seconds"), [(0, None), (NOW - 2 * SECOND + 1, 1), (NOW + SECOND, 0)])
+def test_time_without_a_node_is_never_negative(world, since, seconds):
+    """An earlier leader's clock may have been ahead."""
+    world.edit(world.node("n1"), status=NodeStatus(state=NodeState.DOWN, since=since))
+    leave(world, "n1")
+    assert show(world).nodes[0].down_seconds == seconds

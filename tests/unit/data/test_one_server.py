@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.control.changes import DeclaredService
+from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.node_removal import list_removal
 from swarm_agent.core.objects.databases.directories import list_opened
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -15,6 +15,7 @@ from swarm_agent.core.objects.spec.specs import (
     Empty,
     Mount,
     Placement,
+    Replicated,
     ServiceMode,
     UpdateConfig,
     VolumeOptions,
@@ -309,3 +310,31 @@ def test_our_clients_refuse_a_replica_that_cannot_start(deployed, spec, refusal)
     found = declare(start(*deployed)[0], spec)
     assert refusal in found
     assert bool(found) == bool(refusal)
+
+
+@pytest.mark.parametrize(
+    ("replicas", "has_run", "is_split"), [(1, True, False), (2, True, True), (2, False, False)]
+)
+def test_second_sql_server_is_refused_once_the_first_has_a_kept_volume(world, replicas, has_run, is_split):
+    before = world.edit(world.declare("db", image="postgres:17"), kept_paths=(PGDATA,))
+    if has_run:
+        world.run(before, "n1")
+    spec = replace(before.spec, mode=ServiceMode(replicated=Replicated(replicas=replicas)))
+    assert bool(declare(world, spec)) is is_split
+    accepted = AcceptedService(world.usage, replace(before, spec=spec))
+    assert len(server_admission.list_warnings(world.store, accepted)) == is_split
+
+
+@pytest.mark.parametrize(
+    ("spec", "count"),
+    [
+        (database(), 0),
+        (database(4), 1),
+        (database(update=UpdateConfig(order="start-first")), 1),
+        (database(rollback=UpdateConfig(order="start-first")), 1),
+        (a_spec(4, update=UpdateConfig(order="start-first")), 0),
+    ],
+)
+def test_dockers_clients_get_a_warning_for_a_second_server(spec, count):
+    accepted = AcceptedService(None, Service(id="new", spec=spec))
+    assert len(server_admission.list_warnings(start()[0].store, accepted)) == count

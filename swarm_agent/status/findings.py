@@ -667,8 +667,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A volume's last backup is suddenly much smaller than the earlier ones",
         "old backups are no longer deleted, and a restore needs the id of a backup",
-        "check the data and the dump command. If the smaller size is right, run swarmctl volume backup "
-        "{name} --accept-size",
+        "check the data, and any dump command. To find an earlier backup, run swarmctl volume backups "
+        "{name}. If the smaller size is right, run swarmctl volume backup {name} --accept-size",
     ),
     "VOLUME_BACKUP_UNVERIFIED": Code(
         WARNING,
@@ -691,7 +691,7 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_BACKUP_MISSING": Code(
         WARNING,
         "A volume has no backup in its repository, and gets none before its scheduled time",
-        "the volume cannot be restored until it has a backup",
+        "its present data cannot be restored until it has a backup",
         "at a time when its task may be stopped, run swarmctl volume backup {name}",
     ),
     "VOLUME_BACKUP_OVERDUE": Code(

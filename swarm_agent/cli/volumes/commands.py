@@ -147,7 +147,7 @@ def prune(path: str, arguments: argparse.Namespace) -> None:
             path, argparse.Namespace(**vars(arguments) | {"volume": name}), "prune", body
         )
         for copy in finished.volumes[name]["Kept"] if finished else ():
-            print(f"still kept on {copy['Node']}: {copy['Name'] or 'a snapshot'} ({copy['Reason']})")
+            print(f"still kept: {groups.describe_copy(copy)}")
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:

@@ -26,22 +26,29 @@ def load_group(path: str, name: str) -> ListedGroup:
 
 
 def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
-    """Return the volumes whose kept copies a command deletes. Raises Failed without consent."""
+    """Print the copies that a command deletes, and return their volumes. Raises Failed without consent."""
     name, (volume, others) = arguments.volume, load_group(path, arguments.volume)
-    if arguments.group:
-        return [name, *(one["Name"] for one in others if one["Kept"])]
-    nodes = _list_keepers(volume, force=arguments.force)
-    if nodes and others and arguments.node:
-        nodes &= {_resolve_node(path, arguments.node)}
-    if left := [one["Name"] for one in others if nodes & _list_keepers(one, force=True)]:
+    node_id = _resolve_node(path, arguments.node) if arguments.node and volume else ""
+    chosen = [volume, *(one for one in others if one["Kept"] and arguments.group)]
+    copies = [copy for one in chosen for copy in _select_copies(one, node_id, force=arguments.force)]
+    nodes = set() if arguments.group else {copy["NodeID"] for copy in copies}
+    if left := [one["Name"] for one in others if any(copy["NodeID"] in nodes for copy in one["Kept"])]:
         options = f"{f' --node {arguments.node}' if arguments.node else ''}{' --force' * arguments.force}"
         _warn(
             f"this deletes only a part of the group's kept copy, and leaves that of {', '.join(left)}",
             f"to delete all of it, run swarmctl volume prune {name} --group{options}",
         )
-        if arguments.force and not arguments.dry_run:  # otherwise the current data has all that is deleted
-            _ask(arguments, f"delete only the kept copy of {name}?", "nothing was deleted")
-    return [name]
+    for copy in copies:
+        print(plain(f"to delete: {describe_copy(copy)}"))
+    if not arguments.dry_run and any(copy["Reason"] == "diverged" for copy in copies):
+        _ask(arguments, "delete these copies, with the writes that only they have?", "nothing was deleted")
+    return [name, *(one["Name"] for one in chosen[1:])]
+
+
+def describe_copy(copy: Json) -> str:
+    name = copy["Name"] or (f"snapshot {copy['ID']}" if copy["ID"] else "an unfinished transfer")
+    since = f", kept since {copy['KeptAt'][:19]}Z" if copy.get("KeptAt") else ""
+    return f"{name} on {copy['Node']} ({copy['Reason']}{since})"
 
 
 def check_use(path: str, arguments: argparse.Namespace) -> None:
@@ -64,9 +71,10 @@ def check_use(path: str, arguments: argparse.Namespace) -> None:
     _ask(arguments, "split the group?", "nothing was changed")
 
 
-def _list_keepers(volume: Json, *, force: bool) -> set[str]:
-    """Return the ids of the nodes with a kept copy that a prune deletes."""
-    return {one["NodeID"] for one in volume.get("Kept", ()) if force or one["Reason"] != "diverged"}
+def _select_copies(volume: Json, node_id: str, *, force: bool) -> list[Json]:
+    """Return the kept copies that a prune deletes on a node; with "", on all."""
+    here = (one for one in volume.get("Kept", ()) if node_id in ("", one["NodeID"]))
+    return [one for one in here if force or one["Reason"] != "diverged"]
 
 
 def _resolve_node(path: str, node: str) -> str:

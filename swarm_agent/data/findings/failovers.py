@@ -54,6 +54,10 @@ class PastFailover(NamedTuple):
         at = format_time(self.result.finished_at)
         return f"failed over from {self.source} to {self.target} at {at}, and lost {self.loss}"
 
+    def is_after(self, copy: KeptCopy) -> bool:
+        """Return whether a copy was set aside before this failover, whose loss then excludes its writes."""
+        return copy.at < self.result.started_at
+
 
 class FailoverView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """A failover whose former owner still has a kept copy. ``LossSeconds``: at most. ``Text``: one line."""

@@ -287,11 +287,10 @@ def list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
 
 
 def _describe_diverged(view: View, volume: ManagedVolume, copies: Sequence[KeptCopy]) -> str:
-    where = ", ".join(
-        f"{c.name or f'snapshot {c.id}'} on {managed.get_hostname(view, c.node_id)}" for c in copies
-    )
+    where = ", ".join(f"{_name_copy(c)} on {managed.get_hostname(view, c.node_id)}" for c in copies)
     if past := failovers.find_past(view, volume):
-        return f'volume "{volume.id}" {past.describe()}. A kept copy may have further writes: {where}'
+        origin = ", also from before it" if any(map(past.is_after, copies)) else ""
+        return f'volume "{volume.id}" {past.describe()}. A kept copy may have further writes{origin}: {where}'
     if any(copy.is_ahead for copy in copies):
         return f'a standby has a newer snapshot of volume "{volume.id}" than the managers know of: {where}'
     return f'a kept copy may have writes that volume "{volume.id}" lacks: {where}'
@@ -305,7 +304,20 @@ def _format_diverged(view: View, volume: ManagedVolume) -> str:
     if lost_node(view.nodes.get(copy.node_id)):
         return f"nothing until {managed.get_hostname(view, copy.node_id)} returns with the copy"
     prune = failovers.format_prune(view, volume.id, copy.node_id)
-    return f"{CODES['VOLUME_COPY_DIVERGED'].do}; to give them up, run {prune} --force"
+    unreported = [
+        _name_copy(other)
+        for member in failovers.list_records(view, volume.id)
+        for other in member.copies
+        if other.node_id == copy.node_id
+        and other.reason == "diverged"
+        and other not in list_diverged(view, member)
+    ]
+    also = f" together with those in {', '.join(unreported)}" if unreported else ""
+    return f"{CODES['VOLUME_COPY_DIVERGED'].do}; to give them up{also}, run {prune} --force"
+
+
+def _name_copy(copy: KeptCopy) -> str:
+    return copy.name or f"snapshot {copy.id}"
 
 
 def _awaits_return(view: View, volume: ManagedVolume) -> bool:

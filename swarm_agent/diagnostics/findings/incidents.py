@@ -332,9 +332,13 @@ class _Narrator:
             return f"a kept copy may have writes that the data of {name} lacks", lines
         title = f"{failovers.name_data(view, past.volumes)} failed over from {past.source} to {past.target}"
         at, has_period = past.result.finished_at, past.result.loss and past.loss.endswith(" of writes")
+        diverged = (copy for volume in volumes for copy in managed_volumes.list_diverged(view, volume))
+        hosts = sorted({managed.get_hostname(view, one.node_id) for one in diverged if past.is_after(one)})
+        earlier = [f"that excludes the earlier writes in a copy on {join_names(hosts)}"] if hosts else []
+        lost = past.loss + (f", made after {format_time(past.result.snapshot)}" if has_period else "")
         return title, {
             "When": [f"{format_time(at)} ({format_period(self._now - at)} ago)"],
-            "Lost": [past.loss + (f", made after {format_time(past.result.snapshot)}" if has_period else "")],
+            "Lost": [lost, *earlier],
             **lines,
         }
 

@@ -108,7 +108,30 @@ def test_prune_names_the_copies_that_it_keeps(tmp_path, capsys):
         await prepare(home, "data", copies=(moved, diverged))
         async with end_operation(home, lambda volume: replace(volume, copies=(diverged,))):
             output = await swarmctl(home, capsys, "volume", "prune", "shop_data")
-        assert output.splitlines()[-1] == "still kept on host3: shop_data.kept-1 (diverged)"
+        lines = output.splitlines()
+        assert lines[0] == "to delete: shop_data on host3 (moved)"
+        assert lines[-1] == "still kept: shop_data.kept-1 on host3 (diverged)"
+
+    play(tmp_path, scenario)
+
+
+def test_forced_prune_lists_every_copy_and_asks_on_a_terminal(tmp_path, capsys, monkeypatch):
+    async def scenario(home):
+        other = add_node(home, "host3", "shop_data", "shop_data.kept-1")
+        copies = tuple(
+            KeptCopy(node_id=other, name=name, reason="diverged", at=10**18)
+            for name in ("shop_data", "shop_data.kept-1")
+        )
+        await prepare(home, "data", copies=copies)
+        command = ("volume", "prune", "shop_data", "--node", "host3", "--force")
+        assert (await swarmctl(home, capsys, *command, "--dry-run")).splitlines()[:2] == [
+            f"to delete: {copy.name} on host3 (diverged, kept since 2001-09-09T01:46:40Z)" for copy in copies
+        ]
+        monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+        monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+        monkeypatch.setattr("builtins.input", lambda _: "n")
+        assert "nothing was deleted" in await fail(home, capsys, *command)
+        assert home.backend.store.volumes.get("shop_data").operation is None
 
     play(tmp_path, scenario)
 

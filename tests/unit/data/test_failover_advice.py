@@ -9,6 +9,7 @@ from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.departure_records import LOST, Departure
+from swarm_agent.core.objects.stored.volume_records import KeptCopy
 from swarm_agent.data.departures.plan import plan_departures
 from swarm_agent.data.findings import failovers, managed_volumes
 from swarm_agent.data.operations import stack_data
@@ -100,6 +101,17 @@ def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
     assert advice.endswith("swarmctl volume prune data --node n1 --force")
 
 
+def test_advice_names_an_older_copy_that_its_command_deletes_too(swarm):
+    older = KeptCopy(node_id=swarm.volume.owner, name="data.kept-1", reason="diverged", at=1)
+    swarm.write(replace(swarm.volume, copies=(older,)))
+    lose_owner(swarm)
+    swarm.advance(120)
+    swarm.complete()
+    swarm.change("n1", state=NodeState.READY)
+    found = {one.code: one for one in managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)}
+    assert "data.kept-1" in found["VOLUME_COPY_DIVERGED"].do
+
+
 def test_advice_for_a_copy_on_a_dead_node_names_the_new_owner(swarm):
     lose_owner(swarm)
     swarm.advance(120)
@@ -159,4 +171,4 @@ def test_diverged_copy_stays_reported_through_the_next_failover():
     assert "prune" not in find_diverged().do
     swarm.advance(120)
     swarm.complete()
-    assert find_diverged().what.endswith(f"data on n1, data on {second}")
+    assert find_diverged().what.endswith(f"also from before it: data on n1, data on {second}")

@@ -125,7 +125,7 @@ def _refuse_unknown_end(name: str, backup: VolumeBackup, safe_start: int) -> Non
     if not backup.ended_at and backup.at > safe_start:
         raise FailedPrecondition(
             f"backup {backup_choice.describe(backup)} may have been running at that time, because restic "
-            "before 0.17 records no end: choose it or an earlier one by its id from "
+            "before 0.17 records no end. It may thus have later changes. Choose a backup by its id from "
             f"swarmctl volume backups {name}"
         )
 

@@ -438,11 +438,13 @@ _MOLECULE = (
     Part(
         "repository",
         "long",
-        8,
+        14,
         HOSTS,
-        PREPARE,
+        f"{PREPARE}, tests.example.pull_downloads",
         timeout=2400,
-        covers="tests/repository/ " + _ROLES + _collection("plugins/"),
+        covers="tests/repository/ tests/example/pull_ examples/pull/ examples/ansible/ "
+        + _ROLES
+        + _collection("plugins/"),
     ),
     _molecule("bare", 18, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
     _molecule(

@@ -43,6 +43,7 @@ PLACES = {
     "tests/browser/test_pages.py::test_every_page_for_everybody": "browser-long",
     "tests/browser/test_pictures.py": "browser-long",
     "tests/example/test_on_hosts.py": "molecule-example",
+    "tests/example/test_pull.py": "repository",
     "tests/getting_started/test_on_hosts.py": "getting-started",
     "tests/install/": "platforms",
     "tests/operations/": "operations",

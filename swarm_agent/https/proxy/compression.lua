@@ -9,23 +9,6 @@ for kind in ("@TEXT_TYPES@"):gmatch("%S+") do TEXT_TYPES[kind] = true end
 -- These describe the task's own bytes, or mark a stream.
 local EXEMPTING = {"content-range", "content-digest", "repr-digest", "digest", "content-md5", "x-accel-buffering"}
 
--- Returns the status and the headers of the final response, which may be behind interim ones.
-local function read_final_head(txn)
-  local status, headers = 0, {}
-  for block = 0, (txn.f:internal_htx_nbblks() or 0) - 1 do
-    local index = tostring(block)
-    local name = txn.sf:internal_htx_blk_hdrname(index)
-    if name ~= "" then
-      headers[name] = (headers[name] or "") .. txn.sf:internal_htx_blk_hdrval(index):lower() .. ","
-    elseif status >= 200 then
-      break
-    else
-      status, headers = tonumber(txn.sf:internal_htx_blk_start_line(index):match("^%S+ (%d+)")) or 0, {}
-    end
-  end
-  return status, headers
-end
-
 local function has_interim_response(txn) return txn.sf:internal_htx_blk_start_line("0"):find("^%S+ 1") end
 
 local function is_compressible(txn, status, headers)
@@ -44,23 +27,12 @@ local function is_complete(txn)
   return has_end == true or has_end == 1 -- a number before HAProxy 3.1
 end
 
--- Like await_first_response, but lets an interim response pass at once. HAProxy then chooses alone.
-core.register_action("pass_interim_response", {"tcp-res"}, function(txn)
-  if txn.res:input() > 0 then return has_interim_response(txn) and act.STOP or act.CONTINUE end
-  return txn.res:may_recv() and act.YIELD or act.STOP
-end)
-
 -- Gives a response without a length a moment to end. One that does not may be a stream.
 core.register_action("await_completion", {"tcp-res"}, function(txn)
   if is_complete(txn) or not txn.res:may_recv() or txn.res:is_full() then return act.CONTINUE end
   local status, headers = read_final_head(txn)
   if headers["content-length"] or not is_compressible(txn, status, headers) then return act.CONTINUE end
-  local now = txn.f:date(0, "ms")
-  local deadline = txn:get_var("txn.complete_by") or now + COMPLETION_MS
-  if now >= deadline then return act.CONTINUE end
-  txn:set_var("txn.complete_by", deadline)
-  act.wake_time(deadline - now)
-  return act.YIELD
+  return await_data(txn, "txn.complete_by", COMPLETION_MS)
 end)
 
 core.register_action("choose_encoding", {"tcp-res"}, function(txn)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-SCRIPT: Final = "compression.lua"
 BACKEND_PREFIX: Final = "z"
 TEXT_TYPES: Final = (
     "text/html text/css text/plain text/javascript text/xml text/csv text/markdown image/svg+xml "
@@ -36,7 +35,6 @@ DEFAULTS: Final = f"""\
 """
 
 RESPONSE_RULES: Final = """\
-    tcp-response content lua.await_response unless { status 200: 101 }
     tcp-response content lua.await_completion
     tcp-response content lua.choose_encoding
 """

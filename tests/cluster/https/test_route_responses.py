@@ -43,7 +43,8 @@ class ScriptedTask(socketserver.ThreadingTCPServer):
                     for data in iter(task.output.get, None):
                         if not data:
                             return
-                        self.wfile.write(data)
+                        with contextlib.suppress(OSError):  # the rest is not for the next request
+                            self.wfile.write(data)
 
         super().__init__(("127.0.0.1", 0), Handler)
         self.server_port, self.output, self.requests = self.server_address[1], queue.Queue(), []

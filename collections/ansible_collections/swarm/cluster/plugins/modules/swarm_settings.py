@@ -100,7 +100,7 @@ options:
   defaults:
     description:
       - Whether the Compose file of a new stack has the meaning of Docker Compose (V(recommended)) or of Docker Swarm (V(docker)).
-        Deployed stacks keep theirs. The safety of data does not depend on it.
+        Deployed stacks keep theirs.
       - With V(recommended), for example, a service without C(restart) can finish, and C(privileged) works.
     type: str
     choices: [recommended, docker]
@@ -225,7 +225,7 @@ EXAMPLES = r"""
     rotate_worker_token: true
     rotate_manager_token: true
 
-- name: Encrypt everything that containers send between hosts
+- name: Encrypt the traffic between hosts again after an opt-out
   swarm.cluster.swarm_settings:
     encrypt_networks: true
 

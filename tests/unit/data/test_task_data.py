@@ -11,7 +11,7 @@ from swarm_agent.data import migrations
 from swarm_agent.data.api import volume_views
 from swarm_agent.data.findings import volumes
 from swarm_agent.data.map import other_copies, task_data
-from tests.lib.data_world import JOB, MOVES, STANDBYS, keep
+from tests.lib.data_world import HOME, JOB, MOVES, STANDBYS, keep
 
 
 def locate(world, service):
@@ -96,3 +96,19 @@ def test_earlier_choice_of_an_empty_volume_ends_its_replicated_history(world, cl
     converted = migrations.convert_choice(world.store, volume, 1)
     assert converted.epoch == volume.epoch + ends
     assert converted.replicated == (volume.replicated and not ends)
+
+
+@pytest.mark.parametrize(
+    ("writer", "more", "follows"),
+    [
+        ("former", {}, True),
+        ("former", {"memory": 5}, False),
+        ("former", {"where": "!=n2"}, False),
+        ("app", {"memory": 5}, True),
+    ],
+)
+def test_replica_follows_a_copy_that_has_a_replica_or_room_for_all(world, writer, more, follows):
+    service = world.declare("app", "a", HOME, replicas=2, **more)
+    world.claim(service if writer == "app" else world.declare(writer, "a", HOME), "a", "n2")
+    found = task_data.list_inherited(world.store, service, slot_volumes.sketch_task(service, 2))
+    assert [claim.current.node_id for claim in found] == ["n2"] * follows

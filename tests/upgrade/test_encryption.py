@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import http.client
 import json
+import re
 import shlex
 import socket
 import ssl
@@ -139,8 +140,8 @@ def check_required_actions(swarm):
     swarm.hosts.ssh(1, "swarmctl identity set support --role viewer --stack shop")
     before, output = read_state(), run_playbook(swarm, *UPGRADE, "--check")
     assert "changed: [" not in output.partition("Check that no reachable port closes")[0]
+    assert "cannot list the" not in output
     assert read_state() == before
-    shown = output.replace('", "', "").replace("  ", " ")
     for title, subject in (
         ("All traffic between nodes is encrypted", swarm.hosts.name(1)),
         ("A routed service without data starts its new task first", "shop_app"),
@@ -148,7 +149,7 @@ def check_required_actions(swarm):
         ("An identity that you delete from the inventory is suspended", "support"),
         ("Browsers get HTTP/1.1 from an older HAProxy", f"{swarm.hosts.name(PROXY)}: HAProxy 2.6"),
     ):
-        assert f"{title} {subject}" in shown
+        assert re.search(rf"{title}\W+{subject}", output), title
 
 
 def check_blocked_port_stops_the_upgrade(swarm):

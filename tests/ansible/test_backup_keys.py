@@ -15,6 +15,7 @@ import pytest
 from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.plugin_utils import backup_keys
 
+from swarm_agent import __version__
 from swarm_agent.core.manager.backup import parse_backup_key
 from swarm_agent.data.backups.repository.restic import DUMP, TAG
 from tests.lib.ansible_modules import COLLECTIONS
@@ -48,7 +49,9 @@ class Agent(http.server.BaseHTTPRequestHandler):
             "ControlAvailable": self.server.state == "active",
             "NodeID": "n",
         }
-        self.respond(json.dumps({"Swarm": {**swarm, "Cluster": self.server.cluster}}).encode())
+        info = {"Swarm": {**swarm, "Cluster": self.server.cluster}}
+        is_release = self.path.endswith("/openapi.json")
+        self.respond(json.dumps({"info": {"version": __version__}} if is_release else info).encode())
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))

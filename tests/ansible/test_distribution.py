@@ -7,6 +7,7 @@ import sys
 import tarfile
 import tomllib
 import zipfile
+from importlib import metadata
 
 import pytest
 import yaml
@@ -19,6 +20,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import (
 )
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
+from packaging.utils import canonicalize_name
 
 import swarm_agent
 from devtools.source_files import list_files
@@ -184,6 +186,17 @@ def test_lock_does_not_depend_on_the_controller():
     for dependency in map(Requirement, PROJECT["dependencies"]):
         (pin,) = locked[dependency.name].specifier
         assert pin.version in dependency.specifier or "darwin" in str(dependency.marker)
+
+
+def test_locked_packages_run_on_the_python_of_debian_12():
+    """A package can require a later patch release than the one with which the lock was compiled."""
+    pins = re.findall(r"^([\w.-]+)==(\S+)", (ROOT / "requirements.lock").read_text(), re.MULTILINE)
+    installed = {(canonicalize_name(one.name), one.version): one for one in metadata.distributions()}
+    required = {
+        pin[0]: installed[pin].metadata.get("Requires-Python", "") for pin in pins if pin in installed
+    }
+    assert len(required) > len(pins) / 2  # the controller's lock has other versions of a few
+    assert [name for name, versions in required.items() if "3.11.2" not in SpecifierSet(versions)] == []
 
 
 @pytest.mark.parametrize(("machine", "newest"), [("x86_64", "48.0.1"), ("arm64", "49.0.0")])

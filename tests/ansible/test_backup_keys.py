@@ -49,9 +49,9 @@ class Agent(http.server.BaseHTTPRequestHandler):
             "ControlAvailable": self.server.state == "active",
             "NodeID": "n",
         }
+        others = {"openapi.json": {"info": {"version": __version__}}, "identities": []}
         info = {"Swarm": {**swarm, "Cluster": self.server.cluster}}
-        is_release = self.path.endswith("/openapi.json")
-        self.respond(json.dumps({"info": {"version": __version__}} if is_release else info).encode())
+        self.respond(json.dumps(others.get(self.path.rpartition("/")[2], info)).encode())
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))

@@ -17,6 +17,7 @@ from typing import Any, Literal
 
 import dns.exception
 import dns.flags
+import dns.inet
 import dns.message
 import dns.name
 import dns.query
@@ -190,7 +191,7 @@ class ChallengeRecord:
 def read_options(access: DnsAccess, defaults: dict[str, Any]) -> dict[str, Any]:
     """Return the provider's options, from the lines ``NAME=VALUE`` of its secret. Raises DnsFailure."""
     options, secret = {}, access.provider.secret
-    for number, line in enumerate(access.credentials.decode(errors="replace").splitlines(), 1):
+    for number, line in enumerate(access.credentials.decode("utf-8-sig", "replace").splitlines(), 1):
         name, _, value = (part.strip() for part in line.partition("="))
         if not line.strip() or name.startswith("#"):
             continue
@@ -201,7 +202,17 @@ def read_options(access: DnsAccess, defaults: dict[str, Any]) -> dict[str, Any]:
         options[name] = value == "true" if is_flag else value
     if not options:
         raise DnsFailure(f"secret {secret} is missing, or has no line NAME=VALUE")
+    if access.provider.name == "ddns":
+        _check_rfc2136(options, secret)
     return defaults | options
+
+
+def _check_rfc2136(options: dict[str, Any], secret: str) -> None:
+    """Name the malformed option, for which the library raises a bare ValueError."""
+    if not dns.inet.is_address(options.get("ddns_server", "")):
+        raise DnsFailure(f"ddns_server in secret {secret} must be an IP address")
+    if options.get("auth_token", "").count(":") != 2:
+        raise DnsFailure(f"auth_token in secret {secret} must be ALGORITHM:KEY_NAME:KEY")
 
 
 def _list_texts(response: dns.message.Message) -> Iterator[bytes]:
@@ -216,6 +227,8 @@ def _explain(error: Exception, secret: str, zone: str) -> str:
     if isinstance(error, ConnectionError | requests.ConnectionError):
         return "the connection failed"
     cause = f"the call failed with {type(error).__name__}"
+    if isinstance(error, ValueError) and not isinstance(error, requests.JSONDecodeError):
+        return f"{cause}; check the form of each value in secret {secret}"
     if isinstance(error, requests.HTTPError) and error.response is not None:
         cause = f"it responded with HTTP {error.response.status_code}"
         if error.response.status_code >= 429:

@@ -249,8 +249,20 @@ def test_invalid_credentials_are_rejected_without_their_text(text):
     assert "hush" not in str(error.value)
 
 
+@pytest.mark.parametrize(
+    ("server", "token", "wrong"),
+    [("hush.example.com", "hmac-sha256:acme:hush", "ddns_server"), ("192.0.2.53", "acme:hush", "auth_token")],
+)
+def test_malformed_option_of_rfc_2136_is_named(server, token, wrong):
+    text = f"ddns_server={server}\nauth_token={token}".encode()
+    access = jobs.DnsAccess(DnsProvider(name="ddns", secret="dns"), text, "")
+    with pytest.raises(dns_client.DnsFailure, match=f"^{wrong} in secret dns") as error:
+        dns_client.read_options(access, {"auth_token": None, "ddns_server": None})
+    assert "hush" not in str(error.value)
+
+
 def test_credentials_stay_text():
-    text = b"# for ACME\r\n\r\nauth_token = 007#a=b\r\nsandbox=false\r\n"
+    text = b"\xef\xbb\xbf# for ACME\r\n\r\nauth_token = 007#a=b\r\nsandbox=false\r\n"
     access = jobs.DnsAccess(DnsProvider(name="any", secret="dns"), text, "")
     options = dns_client.read_options(access, {"auth_token": None, "sandbox": False, "view": "default"})
     assert options == {"auth_token": "007#a=b", "sandbox": False, "view": "default"}

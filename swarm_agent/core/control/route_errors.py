@@ -63,7 +63,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
 
 def _describe_maintenance(service: Service) -> str:
     urls = ", ".join(list_closed_urls(service.spec.labels))
-    return urls and f"maintenance is on for {urls}, so clients get status 503 and do not test this release"
+    return urls and f"maintenance is on for {urls}, so clients get status 503 and do not test the tasks"
 
 
 def _describe_refused_check(view: View, service: Service) -> str:

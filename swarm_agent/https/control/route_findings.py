@@ -20,6 +20,7 @@ from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.core.store.tables import remember
+from swarm_agent.https.certificates.sources import find_dns_source
 from swarm_agent.https.control.route_secrets import list_password_errors
 from swarm_agent.status.findings import Finding, finding
 
@@ -150,7 +151,7 @@ def _is_overdue(service: Service, task: Task, now: int) -> bool:
 
 
 def list_problems(record: SiteCertificate, now: int) -> Iterator[NameProblem]:
-    host, current = record.id, record.for_clients
+    host, current = record.name, record.for_clients
     unserved = current is None or current.not_after <= now
     if record.check_error and not record.check_unreliable and now - record.check_failing_since >= CHECK_GRACE:
         yield NameProblem("ROUTE_DNS_MISMATCH", record.check_error, False)
@@ -166,12 +167,23 @@ def list_problems(record: SiteCertificate, now: int) -> Iterator[NameProblem]:
         yield NameProblem("ROUTE_CERTIFICATE_EXPIRING", f"the certificate of {host} {when}", unserved)
 
 
+def _find_in_unused(view: View, now: int) -> Iterator[Finding]:
+    """Report the names that are listed for DNS-01 and cover no route, so that no service's finding does."""
+    records = list(view.certificates.all())
+    sources = (find_dns_source(view, one.id) for one in records if one.id == one.name)
+    used = {source.id for source in sources if source is not None}
+    for record in (one for one in records if one.id != one.name and one.id not in used):
+        for problem in list_problems(record, now):
+            yield finding(problem.code, "", f"host name {record.name}", problem.what, name=record.name)
+
+
 def find_in_certificates(view: View, now: int) -> Iterator[Finding]:
     found: defaultdict[tuple[str, str], list[tuple[str, NameProblem]]] = defaultdict(list)
     for record in view.certificates.all():
         for problem in list_problems(record, now):
             for service in view.services.by("http-host", record.id):
                 found[service.spec.name or "", problem.code].append((record.id, problem))
+    yield from _find_in_unused(view, now)
     for (name, code), problems in found.items():
         host, worst = min(problems, key=lambda pair: (not pair[1].critical, pair[0]))
         more = f"{len(problems)} host names are affected. For example, " if problems[1:] else ""

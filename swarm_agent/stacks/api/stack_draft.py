@@ -158,6 +158,7 @@ class StackDraft:
             if (before := store.services.get(service.id)) is not None:
                 _check_route_kept(before, service)
                 self.warnings += stack_warnings.list_interruptions(before, service, given)
+                self.warnings += stack_warnings.list_ended_maintenance(before, service)
         self._warn()
         self._standbys, terms = standbys.review(store, self.view, command, self._backend.now(), self.changes)
         self.warnings += terms

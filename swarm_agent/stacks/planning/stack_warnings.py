@@ -135,10 +135,22 @@ def _uses_traefik(spec: ServiceSpec) -> bool:
     return given.get("traefik.enable") != "false" and any(key.startswith("traefik.") for key in given)
 
 
+def list_ended_maintenance(before: Service, after: Service) -> list[str]:
+    """Note a maintenance that the files end, because it may have been switched on by hand."""
+    closed = http_routes.list_closed_urls(after.spec.labels)
+    urls = ", ".join(url for url in http_routes.list_closed_urls(before.spec.labels) if url not in closed)
+    note = (
+        f"this deployment ends the maintenance of {urls}. To keep it, give service {after.spec.name} its "
+        "label maintenance in the stack's files"
+    )
+    return [note] if urls else []
+
+
 def list_interruptions(before: Service, after: Service, stack: Iterable[ServiceSpec]) -> list[str]:
     """Note an update that stops the only task behind a route before it starts the next."""
     spec, routes = after.spec, options(after.spec.labels).routes
-    if routes and (all(route.hold for route in routes) or http_routes.HOSTS_LABEL not in before.spec.labels):
+    is_spared = all(route.hold or route.maintenance for route in routes)
+    if routes and (is_spared or http_routes.HOSTS_LABEL not in before.spec.labels):
         return []
     is_single = all(
         defaults.is_replicated(one) and defaults.replicas(one) == 1 for one in (before.spec, spec)

@@ -22,7 +22,7 @@ def test_new_task_must_respond_even_if_it_is_healthy():
         await release("web:1")
         state, stack = await release("web:2")
         assert (state, list_ready(c)) == ("succeeded", ["web:2"])
-        assert "do not test this release" in stack["Deployments"][-1]["Warning"]
+        assert "do not test the tasks" in stack["Deployments"][-1]["Warning"]
         assert ((await release("errors:1"))[0], list_ready(c)) == ("failed", ["web:2"])
 
     play(story)

@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Container, Iterable, Mapping
 from typing import Any
@@ -99,6 +100,10 @@ def build_variable(variable: str, secret: str, data: bytes) -> str:
     line = f"{variable}=".encode() + data.rstrip(b"\n")
     if b"\0" in line:
         problem = "has a NUL byte"
+    elif line.endswith(b"\r"):  # removing it would give another value than a program reads from the file
+        problem = "ends with a carriage return, as in a file with Windows line endings"
+    elif data.startswith(codecs.BOM_UTF8):
+        problem = "begins with a byte order mark"
     elif len(line) > MAX_BYTES:
         problem = f"has more than {MAX_BYTES - len(variable) - 1} bytes"
     elif (text := line.decode(errors="replace")).encode() != line:

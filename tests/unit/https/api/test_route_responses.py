@@ -1,6 +1,8 @@
 """The labels for compression, headers and maintenance: what is accepted, and where it shows."""
 
 # ruff: noqa: F811 - fixtures
+import json
+
 import msgspec
 import pytest
 
@@ -100,6 +102,11 @@ def test_stack_sends_its_labels_and_page_to_the_proxy_and_replaces_no_task(shop)
         s.write("page.html", "x" * (MAX_PAGE_BYTES + 1))
         assert "config shop_page as its maintenance page" in "".join(await s.deploy())
         assert read_route(s.home).page == b"two"
+        s.write(
+            "compose.yaml",
+            json.dumps({"services": {"web": {"image": "web:1", "deploy": {"labels": labels()}}}}),
+        )
+        assert "ends the maintenance of https://shop.test" in "".join(await s.deploy())
 
     shop(story)
 

@@ -22,6 +22,7 @@ from swarm_agent.https.api.certificate_views import describe_certificate, descri
 from swarm_agent.https.certificates import dns_client, dns_settings, jobs, rules, settings
 from swarm_agent.https.certificates.jobs import JobResult
 from swarm_agent.https.certificates.sources import CertificateSource
+from swarm_agent.https.control.route_findings import find_in_certificates
 from tests.ansible.in_process import Modules
 from tests.unit.core.api import backend_double
 from tests.unit.https.api.test_certificates import ACME, deploy
@@ -151,6 +152,24 @@ def test_txt_record_is_removed_after_a_job_that_was_lost(ending):
         await asyncio.sleep(rules.BACKOFF[-1] / 1e9 + 60)
         assert not any(record.challenges for record in swarm.store.certificates.all())
         assert acme.published == set()
+
+    play(story)
+
+
+def test_failing_name_has_one_finding_with_and_without_a_route():
+    async def story(swarm, acme):
+        def list_failures():
+            found = find_in_certificates(swarm.store, swarm.backend.now())
+            return [(one.code, WILDCARD in one.do) for one in found]
+
+        acme.failures[jobs.FinishOrder] = JobResult(error="no")
+        put_secret(swarm)
+        declare(swarm, WILDCARD)
+        await asyncio.sleep(10)
+        assert list_failures() == [("ROUTE_CERTIFICATE_FAILED", True)]
+        swarm.deploy("web", HOST)
+        await asyncio.sleep(10)
+        assert list_failures() == [("ROUTE_CERTIFICATE_FAILED", False)]
 
     play(story)
 

@@ -58,10 +58,16 @@ def list_variables(s, name="shop_web"):
 
 @pytest.mark.parametrize(
     ("data", "value"),
-    [(b"a\n\n", "a"), (b" a\nb \r\n", " a\nb \r"), (b"\n", ""), ("ä={{x}}$y".encode(), "ä={{x}}$y")],
+    [(b"a\n\n", "a"), (b" a\r\nb \n", " a\r\nb "), (b"\n", ""), ("ä={{x}}$y".encode(), "ä={{x}}$y")],
 )
 def test_value_is_what_a_shell_reads_from_the_file(data, value):
     assert build_variable("A", "key", data) == f"A={value}"
+
+
+@pytest.mark.parametrize(("data", "cause"), [(b"a\r\n", "carriage return"), (b"\xef\xbb\xbfa", "order mark")])
+def test_file_of_a_windows_editor_is_refused_with_its_cause(data, cause):
+    with pytest.raises(InvalidSpec, match=cause):
+        build_variable("A", "key", data)
 
 
 def test_longest_value_is_the_kernels():

@@ -77,9 +77,13 @@ def test_files_survive_a_switch_a_crash_updates_and_a_removal(lab, tmp_path):
     assert "would be updated" in plan
     assert "/data" not in plan
 
+    before = lab.containers(SERVICE)
     assert shop.run("deploy", "--rollback-on-failure", command=["/missing"]).returncode
     lab.running(1, SERVICE, 2, 120)
-    assert shop.list_marks() == [KEPT, KEPT]
+    marks = shop.list_marks()
+    untouched = [ids == before[number] for number, ids in lab.containers(SERVICE).items()]
+    assert sorted(untouched) == [False, True]  # the update has ended at its first task
+    assert marks == ["/app/node_modules/mark\n" * is_untouched + KEPT for is_untouched in untouched]
     shop.deploy()
     assert shop.execute("busybox stat -c %u /data; touch /app/node_modules/mark") == ["70", "70"]
     shop.crash()

@@ -113,6 +113,11 @@ class SwarmHost(Host):
         command = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.socket, *words)
         return run(*command, check=check, env={**os.environ, "PYTHONPATH": str(ROOT)}, **more)
 
+    def own_ctl(self, *words: str) -> str:
+        """Run the ``swarmctl`` of the agent's release, because today's refuses an old agent."""
+        command = (sys.executable, "-P", "-m", "swarm_agent.cli", "--socket", self.socket, *words)
+        return run(*command, env={**os.environ, "PYTHONPATH": str(self.source)})
+
     def run_ctl(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run ``swarmctl``, and return its exit code and both outputs."""
         command = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.socket, *words)

@@ -3,17 +3,15 @@
 import json
 import os
 import signal
-import sys
 
 import pytest
 
 from devtools import released
 from devtools.hosts.images import rabbitmq
 from swarm_agent.core.objects import features
-from tests.cluster.network.lab import run, until
+from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import swarm_lab
 from tests.cluster.test_upgrade import read_level, switch
-from tests.lib.ansible_modules import run_module
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 
@@ -41,8 +39,8 @@ PROJECT = {
 
 
 class Broker:
-    def __init__(self, lab, folder, capsys):
-        self.lab, self.host, self.capsys = lab, lab[1], capsys
+    def __init__(self, lab, folder):
+        self.lab, self.host, self.ctl = lab, lab[1], lab[1].own_ctl
         self.file, self.target = folder / "compose.yaml", folder / "target"
         self.file.write_text(json.dumps(PROJECT))
         self.target.mkdir()
@@ -55,13 +53,10 @@ class Broker:
         host.swarm("swarm", "update", "--task-history-limit=1")  # no ended task provides a name
         host.swarm("secret", "create", "volumes", "-", input="hunter2")
         target = {"repository": str(self.target), "secret": "volumes", "schedule": "@yearly"}
-        result = run_module(self.capsys, host.socket, "swarm_settings", backup_targets={"local": target})
-        assert result["changed"]
-
-    def ctl(self, *words):
-        """Run the ``swarmctl`` of the agent's release."""
-        command = (sys.executable, "-P", "-m", "swarm_agent.cli", "--socket", self.host.socket, *words)
-        return run(*command, env={**os.environ, "PYTHONPATH": str(self.host.source)})
+        labels = {f"swarm-agent.backup-target.local.{key}": value for key, value in target.items()}
+        swarm = host.get("/swarm")  # today's modules refuse the old agent
+        spec = swarm["Spec"] | {"Labels": swarm["Spec"]["Labels"] | labels}
+        assert host.call_api("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)[0] == 200
 
     def deploy(self, *options):
         self.ctl("stack", "deploy", "-c", str(self.file), "--resolve-image=never", *options, "shop")
@@ -105,12 +100,12 @@ class Broker:
         self.wait(replaced=container)
 
 
-def test_messages_survive_the_upgrade_a_crash_a_backup_and_restores(tmp_path_factory, tmp_path, capsys):
+def test_messages_survive_the_upgrade_a_crash_a_backup_and_restores(tmp_path_factory, tmp_path):
     if not released.is_available(RELEASE):
         pytest.skip("not applicable: the checkout lacks the released commit")
     source = released.check_out(RELEASE)
     with swarm_lab(tmp_path_factory.mktemp("mq"), (1,), source=source, volumes=True) as lab:
-        host, broker = lab[1], Broker(lab, tmp_path, capsys)
+        host, broker = lab[1], Broker(lab, tmp_path)
         broker.create_swarm()
         broker.deploy()
         until(lambda: broker.inspect()["LastBackup"] and not broker.inspect()["Operation"], "a backup", 300)

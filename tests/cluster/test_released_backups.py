@@ -20,6 +20,11 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-vo
 LIVE_RELEASE = "8f9ca460"  # 0.9.0
 
 
+class ReleasedSite(Site):
+    def run(self, *words):
+        self.host.own_ctl(*words)
+
+
 def test_backups_of_the_latest_release_are_restored(tmp_path_factory, tmp_path, capsys):
     if not released.is_available(released.LATEST):
         pytest.skip("not applicable: the checkout lacks the released commit")
@@ -76,7 +81,7 @@ def test_live_files_sqlite_and_dumps_of_a_release_are_restored(tmp_path_factory,
     images["postgres"] = build_image(*IMAGES["versioned"])
     source, folder = released.check_out(LIVE_RELEASE), tmp_path_factory.mktemp("live")
     with swarm_lab(folder, (1,), engines={1: "28"}, source=source, volumes=True) as lab:
-        host, site = lab[1], Site(lab, tmp_path, tmp_path_factory.mktemp("repository"))
+        host, site = lab[1], ReleasedSite(lab, tmp_path, tmp_path_factory.mktemp("repository"))
         for name in SERVICES:
             (tmp_path / "image.tar").write_bytes(images[name].archive(f"images.test/{name}:latest"))
             host.docker("load", "--input", str(tmp_path / "image.tar"))

@@ -43,6 +43,7 @@ ADMISSION = Admission(
         Rule(Content, maintenance.check_new_version),
         Rule(changes.SecretRemoval, takeover_guard.check_journal_unused, is_early=True),
         Rule(changes.SecretRemoval, state_backups.check_secret_unused),
+        Rule(changes.SecretRemoval, route_secrets.check_dns_secret_unused),
         Rule(ClusterSpec, backups.check_swarm),
         Rule(ClusterSpec, state_backups.check_swarm),
     ),

@@ -1,4 +1,4 @@
-"""Finds and checks the secrets that the labels of routes name. Pure."""
+"""Finds and checks the secrets of routes and their certificates. Pure."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ from collections.abc import Iterator
 
 from swarm_agent.access.policy.references import is_usable, list_certificates
 from swarm_agent.access.policy.walk import Scope
+from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import htpasswd
 from swarm_agent.core.objects.labels.http_routes import ANY_HOST, list_secrets
+from swarm_agent.core.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers
 from swarm_agent.core.objects.stored.records import Config, Content, Secret, Service
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import find_policy
@@ -59,6 +61,16 @@ def is_password_file(view: View, service: Service, secret_id: str) -> bool:
 
 def protects_route(view: View, secret_id: str) -> bool:
     return any(is_password_file(view, one, secret_id) for one in view.services.by("http-host", ANY_HOST))
+
+
+def check_dns_secret_unused(view: View, removal: SecretRemoval) -> None:
+    """Raise InvalidSpec for the secret without which no order through DNS-01 succeeds."""
+    owner, issuers = removal.owner, view.tables[CertificateIssuers].get(ISSUERS_ID)
+    provider = issuers.acme.settings.dns_provider if issuers and issuers.acme else None
+    if provider is None or not isinstance(owner, Secret) or find_policy(view, owner.spec.labels):
+        return
+    if provider.secret.lower() == (owner.spec.name or "").lower():
+        raise InvalidSpec(f"secret '{owner.spec.name}' is in use by DNS provider {provider.name}")
 
 
 def check_new_version(view: View, version: Content) -> None:

@@ -221,6 +221,18 @@ def test_invalid_settings_are_rejected(tmp_path, change, cause):
     backend_double.play(tmp_path, story)
 
 
+def test_secret_stays_while_the_settings_name_it(tmp_path):
+    async def story(home):
+        assert (await home.ask("POST", "/secrets/create", {"Name": "dns", "Data": "YQ=="}))[0] == 201
+        assert (await home.ask("POST", "/swarm-agent/acme", DNS))[0] == 200
+        status, text = await home.refusal("DELETE", "/secrets/dns")
+        assert (status, "in use by DNS provider ddns" in text) == (400, True)
+        assert (await home.ask("POST", "/swarm-agent/acme", ACME))[0] == 200
+        assert (await home.ask("DELETE", "/secrets/dns"))[0] == 204
+
+    backend_double.play(tmp_path, story)
+
+
 def test_module_declares_the_provider_from_level_15(tmp_path, capsys):
     async def story(home):
         async def run(**more):

@@ -1,5 +1,6 @@
 """A backup target that the latest release has written is restored, and that release reads a new one."""
 
+import shutil
 import subprocess
 import sys
 
@@ -18,6 +19,14 @@ from tests.lib.ansible_modules import run_module
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 
 LIVE_RELEASE = "8f9ca460"  # 0.9.0
+
+
+def copy_live_release(folder):
+    """Return its source, with the one change that it needs to copy SQLite databases on Python 3.15."""
+    source = shutil.copytree(released.check_out(LIVE_RELEASE), folder / "source", symlinks=True)
+    file = source / "swarm_agent/volumes/live/sqlite_copies.py"
+    file.write_text(file.read_text().replace("(uri, LOCK_TIMEOUT_S,", "(uri, timeout=LOCK_TIMEOUT_S,"))
+    return source
 
 
 class ReleasedSite(Site):
@@ -79,7 +88,7 @@ def test_live_files_sqlite_and_dumps_of_a_release_are_restored(tmp_path_factory,
         pytest.skip("not applicable: the checkout lacks the released commit")
     images = {image.name.removesuffix(":latest"): image for image in vendors.build()}
     images["postgres"] = build_image(*IMAGES["versioned"])
-    source, folder = released.check_out(LIVE_RELEASE), tmp_path_factory.mktemp("live")
+    source, folder = copy_live_release(tmp_path), tmp_path_factory.mktemp("live")
     with swarm_lab(folder, (1,), engines={1: "28"}, source=source, volumes=True) as lab:
         host, site = lab[1], ReleasedSite(lab, tmp_path, tmp_path_factory.mktemp("repository"))
         for name in SERVICES:

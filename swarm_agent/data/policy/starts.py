@@ -23,7 +23,7 @@ from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
-from swarm_agent.data.failover import rules
+from swarm_agent.data.failover import owners, rules
 from swarm_agent.data.kinds import undo, verify
 from swarm_agent.data.kinds.adopt import ADOPT, plan_adoption, plan_reattachment
 from swarm_agent.data.kinds.backup import BACKUP, list_backed_up, plan_backup
@@ -154,6 +154,8 @@ class VolumePolicyPass:
         owner = tx.view.nodes.get(volume.owner)
         if not volume.replicated or not volume.lost_at or owner is None or lost_node(owner):
             return
+        if owners.is_rewound(tx.view, volume):
+            return  # the attempt would fail, and meanwhile block the user's choice between the copies
         if "btrfs" in owner.description.volume_tools and (last is None or last.started_at < volume.lost_at):
             tx.put(plan_reattachment(self._planner, volume))
 

@@ -7,6 +7,7 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
+from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.backups.control import backup_first, first_backups
@@ -158,6 +159,14 @@ def test_deleted_volume_is_looked_for_in_the_pool_once(world, tried_at, outcome)
     world.record("a", "n1", {}, lost_at=5, results=result("adopt", started_at=tried_at))
     world.describe("n1", volumes=())
     assert run(world) == outcome
+
+
+def test_older_pool_gets_no_operation_that_would_block_the_choice(world):
+    world.declare("db", "a", STANDBYS)
+    world.record("a", "n1", {"n2": 4}, lost_at=5)
+    world.describe("n1", pool=PoolState(older={"a": 3}))
+    run(world)
+    assert world.volume().operation is None
 
 
 def test_backup_begins_at_its_scheduled_time_for_the_whole_group(world):

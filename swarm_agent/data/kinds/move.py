@@ -104,8 +104,8 @@ def _check_directories(view: View, moved: list[ManagedVolume]) -> None:
         if not (is_pinned and backups.has_no_standby(service, claim.volume, mount)):
             raise FailedPrecondition(
                 f"{claim.service} also writes to host path {claim.volume} on {claim.current.hostname}, which "
-                "cannot move. Turn it into a named volume, or mount it with :ro. To continue with the other "
-                f"node's directory, give the service the label {PREFIX}{label.format(claim.volume)}"
+                "cannot move: copy that directory to the other node yourself, and give the service the label "
+                f"{PREFIX}{label.format(claim.volume)}"
             )
 
 

@@ -1,4 +1,4 @@
-"""How a node's steps differ between the kinds of operation. Pure.
+"""Lists what a node does differently in the steps of a move, a backup and each other operation. Pure.
 
 A step names its kind and carries none of these facts, because the leader may be of the previous release.
 """

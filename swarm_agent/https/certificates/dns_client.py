@@ -53,7 +53,10 @@ def remove(job: RemoveChallenge, timeout_s: float) -> JobResult:
 
 
 class ChallengeRecord:
-    """``deadline``: by the monotonic clock. The constructor and all methods raise DnsFailure."""
+    """Adds or removes one challenge's TXT record, and waits until the zone's name servers show that.
+
+    ``deadline`` is a time of the monotonic clock. The constructor and all methods raise DnsFailure.
+    """
 
     def __init__(self, host: str, access: DnsAccess, deadline: float) -> None:
         self._access, self._deadline = access, deadline

@@ -64,7 +64,7 @@ def protects_route(view: View, secret_id: str) -> bool:
 
 
 def check_dns_secret_unused(view: View, removal: SecretRemoval) -> None:
-    """Raise InvalidSpec for the secret without which no order through DNS-01 succeeds."""
+    """Raise InvalidSpec if the secret has the DNS provider's credentials, which renewals need."""
     owner, issuers = removal.owner, view.tables[CertificateIssuers].get(ISSUERS_ID)
     provider = issuers.acme.settings.dns_provider if issuers and issuers.acme else None
     if provider is None or not isinstance(owner, Secret) or find_policy(view, owner.spec.labels):

@@ -296,7 +296,7 @@ def _tracks(given: ComposeFields, names: StackNames, labels: dict[str, str]) -> 
 
 
 def _name_secrets(given: ComposeFields, names: StackNames, labels: dict[str, str]) -> dict[str, str]:
-    """Return the label ``secret-env`` anew if it has a secret's key that is neither its name nor target."""
+    """Rewrite the label ``secret-env`` so that the leader, which lacks the file's keys, finds its secrets."""
     try:
         entries = secret_env.parse_entries(labels.get(secret_env.LABEL, ""))
     except ValueError:  # there is no label, or the leader refuses it

@@ -12,7 +12,7 @@ ISSUERS_ID: Final = "issuers"
 INTERIM: Final = "interim"
 """The source of a certificate that only lets an ACME CA validate a new name over HTTPS."""
 DNS: Final = "dns"
-"""``dns:NAME`` is the id of the record of a name in ``dns_names``, and the source of its copies."""
+"""Marks a certificate that is ordered through DNS-01. Its record, which routes copy, is ``dns:NAME``."""
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):

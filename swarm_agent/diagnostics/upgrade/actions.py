@@ -105,7 +105,7 @@ ACTIONS: Final = (
     ),
     RequiredAction(
         "A move that would leave a host directory behind is refused",
-        "Turn the directory into a named volume, or mount it with :ro. If its files need not move, list "
+        "Copy the directory into a named volume, or mount it with :ro. If its files need not move, list "
         "its path in the label swarm-agent.no-standby.",
         observations.find_unmovable,
     ),

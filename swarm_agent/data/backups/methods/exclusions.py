@@ -11,11 +11,8 @@ from swarm_agent.core.objects.wildcards import translate_path
 
 
 class PathExclusion(NamedTuple):
-    """Of several that match a path, the last one decides."""
-
     pattern: str  # with a leading slash, it matches from ``base``, and otherwise at any depth below it
     base: str = "."  # a directory in the volume, without wildcards
-    is_exception: bool = False
 
     def list_parts(self) -> list[str]:
         *folders, name = (f"**/{self.pattern}" if self.pattern[0] != "/" else self.pattern[1:]).split("/")
@@ -24,8 +21,8 @@ class PathExclusion(NamedTuple):
 
 def compile_test(exclusions: Sequence[PathExclusion]) -> Callable[[str], bool]:
     """Return a test for a path from the volume's root, whose directory is not excluded."""
-    rules = [(re.compile(_translate(one)), one.is_exception) for one in reversed(exclusions)]
-    return lambda path: next((not keep for rule, keep in rules if rule.match(f"{path}/")), False)
+    rules = [re.compile(_translate(one)) for one in exclusions]
+    return lambda path: any(rule.match(f"{path}/") for rule in rules)
 
 
 def _translate(exclusion: PathExclusion) -> str:
@@ -36,7 +33,7 @@ def _translate(exclusion: PathExclusion) -> str:
 def format_for_restic(exclusion: PathExclusion, root: PurePosixPath) -> str:
     """Return a line for ``--exclude-file``. restic compares it with absolute paths."""
     parts = (escape(part, wildcards="*?") for part in exclusion.list_parts())
-    return "!" * exclusion.is_exception + "/".join((escape(str(root / exclusion.base)), *parts))
+    return "/".join((escape(str(root / exclusion.base)), *parts))
 
 
 def escape(path: str, wildcards: str = "") -> str:

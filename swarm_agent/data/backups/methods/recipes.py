@@ -21,7 +21,6 @@ class DatabaseRecipe(NamedTuple):
     load: str  # runs as the data's owner in an empty working directory, without the service's variables
     marker: str  # a file that every data directory has; "" if there is none
     replaces: tuple[str, ...] = ("/*",)  # what the dump stands for, as exclusions in the data directory
-    keeps: tuple[str, ...] = ()  # exceptions, which are backed up as files
     takes_options: bool = False  # the arguments of ``load`` are the result of ``select_options``
 
 
@@ -321,20 +320,29 @@ for file in *; do
 done
 """
 
-_SETTINGS = ("/*.cnf", "/*.pem", "/*_upgrade_info", "/*.sql", "/*.sql.*")
+# A dump has only the server's own files. Others, such as those of SELECT INTO OUTFILE, are backed up as files.
+_SQL_FILES = (
+    *("/mysql", "/performance_schema", "/sys", "#*", "/.rocksdb"),
+    *("*.ibd", "*.ibu", "*.isl", "*.frm", "*.sdi", "*.par", "*.TRG", "*.TRN", "db.opt"),
+    *("*.MYD", "*.MYI", "*.MRG", "*.MAD", "*.MAI", "*.ARZ", "*.ARM", "*.CSM"),
+    *("/ibdata*", "/ibtmp*", "/ib_*", "/undo???", "/undo_???", "/aria_log*"),
+    *("/*.0?????", "/*.index", "/*.idx", "/*.state", "/*master*.info", "/relay-log*.info"),
+    *("/grastate.dat", "/gvwstate.dat", "/galera.cache", "/gcache.*", "/xtrabackup_*", "/mariadb_backup_*"),
+    *("/*.log", "/*.err", "/*.pid", "/*.sock", "/*.sock.lock"),
+)
 _REDIS_FILES = ("*.rdb", "*.aof", "*.manifest", "/.swarm-agent-dump")
 _REDIS_NAMES = ("dir", "dbfilename", "appendfilename")  # for a server that refuses CONFIG GET
 _LOAD_SQL = _CHECK_VERSION + _TEMPORARY_SERVER
 
 
 def _build_sql_recipe(load: str, dump: str = "") -> DatabaseRecipe:
-    return DatabaseRecipe(dump, _PATTERNS + _LOAD_SQL + load, "ibdata1", keeps=_SETTINGS, takes_options=True)
+    return DatabaseRecipe(dump, _PATTERNS + _LOAD_SQL + load, "ibdata1", _SQL_FILES, takes_options=True)
 
 
 RECIPES = {
     "postgresql": DatabaseRecipe(LOG_IN_POSTGRESQL + _POSTGRESQL, _LOAD_POSTGRESQL, "PG_VERSION"),
     "mariadb": DatabaseRecipe(
-        LOG_IN_MYSQL + _REFUSE + _MARIADB, _CHECK_VERSION + _LOAD_MARIADB, "ibdata1", keeps=_SETTINGS
+        LOG_IN_MYSQL + _REFUSE + _MARIADB, _CHECK_VERSION + _LOAD_MARIADB, "ibdata1", _SQL_FILES
     ),
     "mariadb-user": _build_sql_recipe(_INITIALIZE_MARIADB + _LOAD_AS_USER),
     "mysql": _build_sql_recipe(

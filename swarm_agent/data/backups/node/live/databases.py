@@ -50,9 +50,7 @@ class RunningDatabase(NamedTuple):
     is_root: bool = False  # the container's user, which may therefore be replaced by the data's owner
 
     def list_exclusions(self) -> list[PathExclusion]:
-        recipe, base = RECIPES[self.recipe], str(self.place)
-        kept = (PathExclusion(pattern, base, is_exception=True) for pattern in recipe.keeps)
-        return [*(PathExclusion(pattern, base) for pattern in recipe.replaces), *kept]
+        return [PathExclusion(pattern, str(self.place)) for pattern in RECIPES[self.recipe].replaces]
 
     def build_tags(self) -> dict[str, str]:
         return {
@@ -377,8 +375,20 @@ def merge(loaded: Path, recipe: DatabaseRecipe) -> None:
     """Move a loaded dump up into the data directory, which has the files that the dump does not replace."""
     if recipe.marker and not os.path.lexists(loaded / recipe.marker):
         raise VolumeError(f"the backup's dump has no {recipe.marker}")
-    status = loaded.stat()
-    for entry in list(loaded.iterdir()):
-        entry.replace(loaded.parent / entry.name)
-    loaded.rmdir()
-    os.chown(loaded.parent, status.st_uid, status.st_gid)
+    _move_entries(loaded, loaded.parent)
+
+
+def _move_entries(source: Path, folder: Path) -> None:
+    """A database's folder can have the user's files too. Containers wrote both trees, so follow no link."""
+    status = source.lstat()
+    for entry in list(source.iterdir()):
+        target = folder / entry.name
+        if not stat.S_ISDIR(entry.lstat().st_mode) or not os.path.lexists(target):
+            entry.replace(target)
+        elif stat.S_ISDIR(target.lstat().st_mode):
+            _move_entries(entry, target)
+        else:
+            target.unlink()
+            entry.rename(target)
+    source.rmdir()
+    os.chown(folder, status.st_uid, status.st_gid)

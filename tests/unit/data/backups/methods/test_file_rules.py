@@ -20,11 +20,10 @@ PATHS = ["a.log", "app/a.log", "app/tmp/a.log", "app/tmp/b", "tmp"]
         ([PathExclusion("/*.log")], ["a.log"]),
         ([PathExclusion("/*.log", "app")], ["app/a.log"]),
         ([PathExclusion("/tmp/**", "app")], ["app/tmp/a.log", "app/tmp/b"]),
-        ([PathExclusion("*.log"), PathExclusion("a.*", "app", is_exception=True)], ["a.log"]),
-        ([PathExclusion("a.*", "app", is_exception=True), PathExclusion("*.log")], PATHS[:3]),
+        ([PathExclusion("/*.log"), PathExclusion("b", "app")], ["a.log", "app/tmp/b"]),
     ],
 )
-def test_last_matching_pattern_decides(exclusions, excluded):
+def test_any_matching_pattern_excludes(exclusions, excluded):
     assert list(filter(compile_test(exclusions), PATHS)) == excluded
 
 
@@ -32,7 +31,7 @@ def test_last_matching_pattern_decides(exclusions, excluded):
     ("exclusion", "line"),
     [
         (PathExclusion("*.lo?"), "/v/**/*.lo?"),
-        (PathExclusion("/tmp/**", "app", is_exception=True), "!/v/app/tmp/*"),
+        (PathExclusion("/tmp/**", "app"), "/v/app/tmp/*"),
         (PathExclusion("/é $x\n", "a*"), "/v/a\\*/é[ ]$$x?"),
     ],
 )

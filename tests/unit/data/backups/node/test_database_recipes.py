@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import subprocess
 from unittest.mock import AsyncMock
@@ -142,13 +143,20 @@ def test_mariadb_and_mysql_return_with_their_accounts(node, monkeypatch, product
         if product == "mariadb":
             query("CREATE USER healthcheck@localhost IDENTIFIED BY 'a\"b'", "root")
             (node.data / ".my-healthcheck.cnf").write_text('[mariadb-client]\npassword=a"b\n')
+        own = [node.data / name for name in ("notes.txt", "shop/export.csv", "old exports/2024.tsv")]
+        for path in own:
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(path.name)
         with repeating(lambda: query(TRANSFER)):
             node.back_up()
+        copied = node.restic("ls", "latest", text=True).splitlines()[1:]
+        assert not [name for name in copied if re.search(r"\.(ibd|frm|0\d{5})$|/ib|#|aria_", name)], copied
         if root == "known":
             (node.root / "password").write_text("wrong $ecret")
             check_failure(node, "Access denied")
     node.restore()
     assert {path.stat().st_uid for path in node.data.rglob("ib*")} == {USER}
+    assert [path.read_text() for path in own] == [path.name for path in own]
     with serving(node, image, command, lambda: query("SELECT 1", check=False)):
         assert query("SELECT n FROM difference; CALL answer()").split() == ["0", "42"]
         assert query("SELECT HEX(note), HEX(name), balance > 0 FROM ACCOUNTS WHERE id = 1").split() == [

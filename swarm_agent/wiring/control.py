@@ -18,6 +18,7 @@ from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
 from swarm_agent.data.placement.one_server import ServerFilter, ServerHold
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
+from swarm_agent.data.placement.shared_storage import SharedStorageFilter
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
 from swarm_agent.stacks.deployments.early_failure import EarlyFailure
@@ -34,7 +35,7 @@ CONTROL = ControlExtensions(
         ManagedVolumeController,
         DepartureController,
     ),
-    filters=(RehearsalFilter(), ServerFilter(), HostPathFilter(), VolumeFilter()),
+    filters=(RehearsalFilter(), ServerFilter(), HostPathFilter(), SharedStorageFilter(), VolumeFilter()),
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
     slot_rules=(VolumeSlotRule(),),
     task_holds=(VolumeHold(), ServerHold(), BackupHold(), UpgradeHold()),

@@ -241,6 +241,38 @@ def test_caches_and_the_system_and_shared_storage_hold_no_task(tmp_path):
         assert len(site.list_hosts()) == 1
 
 
+def mount_nfs(site, name):
+    site.cluster[name].mounted |= {"/srv": "nfs4"}
+    site.project.sleep(30)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_task_on_a_network_file_system_waits_for_a_node_that_has_mounted_it(site, is_restarted):
+    mount_nfs(site, "w2")
+    site.create(DIRECTORY)
+    assert site.list_hosts() == [site.cluster["w2"]]
+    site.cut_power(site.write(DIRECTORY))
+    if is_restarted:
+        site.scale(0)
+        site.scale(1)
+    site.project.sleep(60)
+    assert site.list_hosts() == []
+    assert "host path /srv/app is not the shared storage that the service has used" in site.read_findings()
+    mount_nfs(site, "w1")
+    assert site.list_hosts() == [site.cluster["w1"]]
+
+
+def test_a_replica_keeps_its_local_directory_when_another_node_mounts_that_path(site):
+    site.create(DIRECTORY)
+    host = site.write(DIRECTORY)
+    mount_nfs(site, ({"w1", "w2"} - {host.name}).pop())
+    site.scale(2)
+    site.set_node(host, "drain")
+    site.set_node(host, "active")
+    assert host in site.list_hosts()
+    assert len(site.list_hosts()) == 2
+
+
 @each_kind
 def test_scaling_keeps_the_oldest_data_even_while_its_replica_waits(site, mount):
     site.create(mount)

@@ -284,6 +284,16 @@ def test_shared_volumes_raise_no_warning(swarm, kind):
     assert not any(task.reasons for task in swarm.store.tasks.all())
 
 
+def test_task_waits_for_a_node_on_which_its_nfs_volume_was_created(swarm):
+    external = {"volumes": ("data",), "volume_details": {"data": classify("local", NFS)}}
+    swarm.report("n1", **external)
+    swarm.deploy()
+    swarm.change("n1", availability="drain")
+    assert swarm.hosts() == []
+    swarm.report("n3", **external)
+    assert swarm.hosts() == ["n3"]
+
+
 def test_options_of_an_existing_volume_are_reported_as_ignored(swarm):
     swarm.deploy()
     swarm.report("n1", volume_details={})

@@ -80,7 +80,7 @@ def test_distributions_python_is_used_beside_a_newer_one(host):
 def test_ubuntu_22_gets_the_portable_python_instead_of_its_release_candidate(host):
     host.add("3.10", default=True)
     host.install_agent(host.add("3.11", "candidate"))
-    assert host.choose() == _python.PORTABLE
+    assert host.choose() == _python.AgentPython(())
 
 
 def test_additional_python_is_installed_unless_there_is_one(host):
@@ -100,7 +100,7 @@ def test_installing_another_python_does_not_move_the_agent(host):
 def test_agent_stays_on_the_portable_python(host):
     host.install_agent(host.add("3.12", folder=host.directory / "1/python/bin"))
     host.add("3.14", default=True)
-    assert host.choose() == _python.PORTABLE
+    assert host.choose() == _python.AgentPython(())
 
 
 def test_agent_stays_on_a_python_outside_the_distribution(host, tmp_path):
@@ -141,9 +141,20 @@ def test_each_interpreter_gives_another_version_name():
 
 @pytest.mark.parametrize("machine", _portable_python.SUBDIRECTORIES)
 def test_lock_has_the_portable_release_and_its_installer(machine):
-    names = [name.partition("/")[2] for name in _portable_python.list_packages(machine)]
-    for prefix in ("python-{}.{}.".format(*_python.PORTABLE_RELEASE), "micromamba-"):
+    names = [
+        name.partition("/")[2] for name in _portable_python.list_packages(machine, _portable_python.LOCK)
+    ]
+    for prefix in ("python-3.15.", "micromamba-"):
         assert sum(name.startswith(prefix) for name in names) == 1
+
+
+def test_checkout_of_another_release_gets_its_own_portable_python(tmp_path):
+    assert _portable_python.find_lock(str(tmp_path)) == _portable_python.LOCK
+    lock = tmp_path / "collections/ansible_collections/swarm/cluster/roles/swarm_agent/files/python.lock"
+    lock.parent.mkdir(parents=True)
+    lock.write_text(f"{'0' * 64}  linux-64/python-3.13.16-hf47f18c_102_cp313.conda\n")
+    release = _portable_python.describe_lock(_portable_python.find_lock(str(tmp_path)))["python_release"]
+    assert _python.choose("portable", UBUNTU, tmp_path, release).tag == _python.AgentPython((3, 13)).tag
 
 
 @pytest.fixture
@@ -152,7 +163,6 @@ def channel(tmp_path, monkeypatch):
     package.parent.mkdir(parents=True)
     package.write_bytes(b"python")
     (tmp_path / "lock").write_text(f"{hashlib.sha256(b'python').hexdigest()}  linux-64/python.conda\n")
-    monkeypatch.setattr(_portable_python, "LOCK", tmp_path / "lock")
     monkeypatch.setattr(_portable_python, "CHANNEL", (tmp_path / "channel").as_uri())
     return package
 
@@ -160,7 +170,9 @@ def channel(tmp_path, monkeypatch):
 @pytest.mark.parametrize("offline", [False, True])
 def test_only_the_pinned_python_is_cached(channel, tmp_path, offline):
     def gather():
-        return _portable_python.gather_python("x86_64", tmp_path, offline and str(tmp_path / "channel"))
+        return _portable_python.gather_python(
+            "x86_64", tmp_path / "lock", tmp_path, offline and str(tmp_path / "channel")
+        )
 
     channel.unlink()
     with pytest.raises(AnsibleActionFail, match=r"linux-64/python\.conda.*swarm_agent_wheels"):
@@ -176,14 +188,14 @@ def test_only_the_pinned_python_is_cached(channel, tmp_path, offline):
 @pytest.mark.usefixtures("channel")
 def test_proxies_are_not_looked_up_in_the_forked_worker(tmp_path, monkeypatch):
     monkeypatch.setattr("urllib.request.getproxies", lambda: pytest.fail("macOS would kill this process"))
-    assert _portable_python.gather_python("x86_64", tmp_path, None).is_file()
+    assert _portable_python.gather_python("x86_64", tmp_path / "lock", tmp_path, None).is_file()
 
 
 @pytest.mark.usefixtures("channel")
 def test_slow_download_ends(tmp_path, monkeypatch):
     monkeypatch.setattr(_portable_python, "DOWNLOAD_TIMEOUT_S", -1)
     with pytest.raises(AnsibleActionFail, match="not finished"):
-        _portable_python.gather_python("x86_64", tmp_path, None)
+        _portable_python.gather_python("x86_64", tmp_path / "lock", tmp_path, None)
 
 
 RELEASE = {"VERSION_CODENAME": "jammy", "VERSION_ID": "9.6"}

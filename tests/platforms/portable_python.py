@@ -26,7 +26,7 @@ def build_environment():
     python, complete = DIRECTORY / "venv/bin/python", DIRECTORY / digest
     if not complete.exists():
         shutil.rmtree(DIRECTORY, ignore_errors=True)
-        archive = _portable_python.gather_python(platform.machine(), DIRECTORY, None)
+        archive = _portable_python.gather_python(platform.machine(), _portable_python.LOCK, DIRECTORY, None)
         base = _python.install_portable(archive, DIRECTORY / "python", _platforms.detect().ca_bundle)
         run([str(base), "-m", "venv", "--without-pip", str(DIRECTORY / "venv")])
         install = ["install", "--no-compile", "--require-hashes", f"--requirement={REQUIREMENTS}"]

@@ -10,7 +10,7 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import compute_version
-from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock
+from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import describe_lock, find_lock
 
 
 class ActionModule(ActionBase):
@@ -23,5 +23,5 @@ class ActionModule(ActionBase):
             raise AnsibleActionFail("missing required arguments: source")
         # Ansible creates this directory for each run, and removes it afterwards.
         version = compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
-        arguments |= {"wanted": version, "python_digest": digest_lock()}
+        arguments |= {"wanted": version, **describe_lock(find_lock(arguments["source"]))}
         return {**result, **self._execute_module(module_args=arguments, task_vars=task_vars)}

@@ -25,7 +25,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _pip_settings, _wheels
 from ansible_collections.swarm.cluster.plugins.module_utils._programs import parse_release
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies, version_pin
-from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
+from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import describe_lock, find_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_installation, digest_sources, read_sources, read_wheel
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
 
@@ -229,7 +229,7 @@ class ActionModule(ActionBase):
             return {**result, "changed": False}
         source = Source(arguments["source"])
         arguments["wanted"] = source.name
-        arguments["python_digest"] = digest_lock()
+        arguments |= describe_lock(find_lock(arguments["source"]))
         pins = _dependencies.read_pins(source.lock)
         if not self._task.check_mode:
             # With become, the module's user is not the one who uploads.
@@ -266,7 +266,7 @@ class ActionModule(ActionBase):
             uploads = {"archive": Path(archive.name)}
             pack(source, lacking, uploads["archive"])
             if seen["portable"]:
-                python = gather_python(seen["machine"], CACHE.with_name("python"), offline)
+                python = gather_python(seen["machine"], find_lock(arguments["source"]), CACHE.with_name("python"), offline)
                 arguments["python_archive"] = collected["portable"].get(_wheels.hash_file(python))
                 if not arguments["python_archive"]:
                     uploads["python_archive"] = python

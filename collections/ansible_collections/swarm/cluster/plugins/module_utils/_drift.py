@@ -61,7 +61,7 @@ def compare_environment(line: str, *, present: bool, path: Path = ENVIRONMENT) -
 def compare_program(params: Json, units: Json) -> list[str]:
     """Compare the installed version, the running one and the one that a rollback returns to."""
     directory = params["directory"]
-    python = _python.choose(params["python"], _platforms.detect(), Path(directory))
+    python = _python.choose(params["python"], _platforms.detect(), Path(directory), params["python_release"])
     desired = _versions.name_version(params["wanted"], python, params["python_digest"])
     is_running = all(_runs_version(units[name], desired) for name in AGENT_UNITS)
     if _versions.find_current(directory) != desired or not is_running:

@@ -23,7 +23,6 @@ from typing import NamedTuple
 from ansible_collections.swarm.cluster.plugins.module_utils._platforms import Platform
 
 MINIMUM = (3, 11)
-PORTABLE_RELEASE = (3, 15)  # of roles/swarm_agent/files/python.lock
 SYSTEM = Path("/usr/bin")
 PROBE_TIMEOUT_S = 60
 INSTALL_TIMEOUT_S = 900
@@ -44,9 +43,6 @@ class AgentPython(NamedTuple):
     @property
     def tag(self) -> str:
         return "cp" + "".join(map(str, self.release))
-
-
-PORTABLE = AgentPython(PORTABLE_RELEASE)
 
 
 def probe(path: Path) -> AgentPython:
@@ -80,10 +76,11 @@ def _find(path: Path) -> AgentPython | None:
         return None
 
 
-def choose(setting: str, platform: Platform, directory: Path) -> AgentPython:
+def choose(setting: str, platform: Platform, directory: Path, portable_release: str = "") -> AgentPython:
     """The Python for an agent in ``directory``. ``setting`` is auto, portable or a path."""
+    portable = AgentPython(tuple(map(int, re.findall(r"\d+", portable_release))))
     if setting == "portable":
-        return PORTABLE
+        return portable
     if setting != "auto":
         if not Path(setting).is_absolute():
             raise PythonError(f"swarm_agent_python must be auto, portable or an absolute path: {setting!r}")
@@ -94,7 +91,7 @@ def choose(setting: str, platform: Platform, directory: Path) -> AgentPython:
     default = _find(SYSTEM / "python3")
     if current := _find(directory / "current/bin/python3"):
         if Path(current.path).is_relative_to(directory.resolve()):
-            return PORTABLE
+            return portable
         # The former release's Python lingers after a distribution upgrade, until the next clean-up.
         obsolete = (
             is_packaged(current) and default and is_packaged(default) and default.release > current.release
@@ -107,7 +104,7 @@ def choose(setting: str, platform: Platform, directory: Path) -> AgentPython:
     for name in platform.pythons:
         if not (SYSTEM / name).exists():
             return AgentPython(tuple(map(int, re.findall(r"\d+", name))), str(SYSTEM / name), name)
-    return PORTABLE
+    return portable
 
 
 def is_packaged(python: AgentPython) -> bool:

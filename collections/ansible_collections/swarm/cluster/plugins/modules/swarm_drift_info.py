@@ -146,6 +146,10 @@ options:
   wanted:
     description: Set by the action plugin.
     type: str
+  python_release:
+    description: Set by the action plugin.
+    type: str
+    default: ""
   python_digest:
     description: Set by the action plugin.
     type: str
@@ -227,6 +231,7 @@ ARGUMENTS = {
     },
     "wanted": {"type": "str"},
     "python_digest": {"type": "str", "default": ""},
+    "python_release": {"type": "str", "default": ""},
 }
 
 

@@ -98,6 +98,11 @@ options:
     description:
       - Set by the action plugin.
     type: path
+  python_release:
+    description:
+      - Set by the action plugin.
+    type: str
+    default: ""
   python_digest:
     description:
       - Set by the action plugin.
@@ -325,13 +330,14 @@ def main():
             "python": {"type": "str", "default": "auto"},
             "python_archive": {"type": "path"},
             "python_digest": {"type": "str", "default": ""},
+            "python_release": {"type": "str", "default": ""},
         },
         supports_check_mode=True,
     )
     os.umask(0o022)  # sudo may set a stricter one, but every user runs swarmctl from these files
     directory, wanted, archive = module.params["directory"], module.params["wanted"], module.params["archive"]
     try:
-        python = _python.choose(module.params["python"], _platforms.detect(), Path(directory))
+        python = _python.choose(module.params["python"], _platforms.detect(), Path(directory), module.params["python_release"])
     except _python.PythonError as error:
         module.fail_json(msg=str(error))
     if python.package and not module.check_mode:

@@ -7,6 +7,7 @@ import fcntl
 import hashlib
 import io
 import os
+import re
 import sys
 import tarfile
 import tempfile
@@ -16,7 +17,8 @@ from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 
 CHANNEL = "https://conda.anaconda.org/conda-forge"
-LOCK = Path(__file__).resolve().parents[2] / "roles/swarm_agent/files/python.lock"
+_LOCK_PATH = "roles/swarm_agent/files/python.lock"
+LOCK = Path(__file__).resolve().parents[2] / _LOCK_PATH
 SUBDIRECTORIES = {"x86_64": "linux-64", "aarch64": "linux-aarch64"}
 READ_TIMEOUT_S = 30
 DOWNLOAD_TIMEOUT_S = 600
@@ -30,18 +32,30 @@ with open_url(url, timeout=float(timeout), http_agent="swarm-agent") as response
 """
 
 
-def digest_lock() -> str:
-    return hashlib.sha256(LOCK.read_bytes()).hexdigest()[:8]
+def find_lock(source: str) -> Path:
+    """Return a checkout's own lock if it has one, because an earlier release may fail on a later Python."""
+    own = Path(source).expanduser() / "collections/ansible_collections/swarm/cluster" / _LOCK_PATH
+    return own if own.is_file() else LOCK
 
 
-def list_packages(machine: str) -> dict[str, str]:
+def describe_lock(lock: Path) -> dict[str, str]:
+    """Return the options from which a module derives the name of a version on this Python."""
+    (release,) = set(re.findall(r"/python-(\d+\.\d+)\.", lock.read_text()))
+    return {"python_digest": _digest_lock(lock), "python_release": release}
+
+
+def _digest_lock(lock: Path) -> str:
+    return hashlib.sha256(lock.read_bytes()).hexdigest()[:8]
+
+
+def list_packages(machine: str, lock: Path) -> dict[str, str]:
     """The SHA-256 of each package for a processor, by its path in the channel."""
     if machine not in SUBDIRECTORIES:
         raise AnsibleActionFail(
             f"there is no portable Python for {machine}: install Python 3.11 or later on the host, "
             "and set swarm_agent_python to its path"
         )
-    rows = (line.split() for line in LOCK.read_text().splitlines())
+    rows = (line.split() for line in lock.read_text().splitlines())
     return {name: sha256 for sha256, name in rows if name.startswith(f"{SUBDIRECTORIES[machine]}/")}
 
 
@@ -74,13 +88,13 @@ def _read(name: str, directory: Path) -> bytes:
         ) from None
 
 
-def gather_python(machine: str, cache: Path, offline: str | None) -> Path:
+def gather_python(machine: str, lock: Path, cache: Path, offline: str | None) -> Path:
     """The archive of the packages. It is built once; the other forks of a run wait for it."""
-    packages = list_packages(machine)
-    archive = cache / f"{machine}-{digest_lock()}.tar"
+    packages = list_packages(machine, lock)
+    archive = cache / f"{machine}-{_digest_lock(lock)}.tar"
     cache.mkdir(parents=True, exist_ok=True)
-    with (cache / ".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with (cache / ".lock").open("w") as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)
         if archive.is_file():
             return archive
         partial = cache / "partial"

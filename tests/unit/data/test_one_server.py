@@ -338,3 +338,22 @@ def test_second_sql_server_is_refused_once_the_first_has_a_kept_volume(world, re
 def test_dockers_clients_get_a_warning_for_a_second_server(spec, count):
     accepted = AcceptedService(None, Service(id="new", spec=spec))
     assert len(server_admission.list_warnings(start()[0].store, accepted)) == count
+
+
+RABBITMQ = {"image": "rabbitmq:4", "mounts": (replace(VOLUME, target="/var/lib/rabbitmq"),)}
+MEILISEARCH = {"image": "getmeili/meilisearch:v1", "mounts": (replace(VOLUME, target="/meili_data"),)}
+
+
+@pytest.mark.parametrize(
+    ("container", "running"),
+    [
+        (MEILISEARCH, 1),
+        (RABBITMQ | {"hostname": "broker"}, 1),
+        (RABBITMQ | {"env": ("RABBITMQ_NODENAME=rabbit@localhost",)}, 1),
+        (RABBITMQ | {"hostname": "broker-{{.Task.Slot}}"}, 2),
+        (RABBITMQ, 2),
+    ],
+)
+def test_server_without_a_lock_gets_its_folder_alone(container, running):
+    cluster, _ = start(a_spec(2, name="db", container_spec=ContainerSpec(**container)), nodes=1)
+    assert len(list_nodes(cluster)) == running

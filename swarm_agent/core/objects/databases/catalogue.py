@@ -20,7 +20,7 @@ class DatabaseProduct(NamedTuple):
     # A container is its server: this selects backup methods, and refuses a second writer in the swarm.
     programs: str = ""
     images: str = ""  # last parts of image names
-    directory: str = ""  # in the official image; "": the working directory, or unknown
+    directory: str = ""  # in the official image; "": the working directory, unknown, or locked by the server
     option: str = ""  # a pattern for the server's options that name another directory
     paths: str = ""  # a mount there has its data, whatever the image
     needs_stop: bool = False  # a backup stops it, because its vendor rules out a point-in-time copy
@@ -148,7 +148,9 @@ PRODUCTS: Final = {
         signatures=(r"meta\.properties recovery-point-offset-checkpoint",),
         markers="recovery-point-offset-checkpoint",
     ),
-    "meilisearch": DatabaseProduct("Meilisearch", programs="meilisearch", images="meilisearch"),
+    "meilisearch": DatabaseProduct(
+        "Meilisearch", programs="meilisearch", images="meilisearch", directory="/meili_data"
+    ),
     "mongodb": DatabaseProduct(
         "MongoDB",
         programs="mongod",
@@ -184,6 +186,7 @@ PRODUCTS: Final = {
         "RabbitMQ",
         programs="rabbitmq-server",
         images="rabbitmq",
+        directory="/var/lib/rabbitmq/mnesia",
         needs_stop=True,
         signatures=(r"msg_stores schema\.DAT|coordination|quorum",),
         markers="mnesia",

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from swarm_agent.core.objects.databases import catalogue, servers
@@ -45,14 +46,28 @@ def list_opened(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
     if not written or (server is None and (container.command or container.args)):
         return {}
     program = catalogue.get_origin(server.product) if server else _get_repository(container)
-    if server is not None and catalogue.PRODUCTS[server.product].option:
-        settings = servers.combine_settings(container, {})
-        source, path = servers.locate(settings.mounts, servers.find_directory(server, settings))
+    if server is not None and (directory := _find_directory(server, container)):
+        source, path = servers.locate(servers.combine_settings(container, {}).mounts, directory)
         if mount := next((one for one in written.values() if one.source == source), None):
             is_known = not re.search("[$`]", str(path))  # a shell may give each task its own
             return {ServerDirectory(program, _locate(mount, str(path))): mount} if is_known else {}
     usual = (mount for target, mount in written.items() if _USUAL.fullmatch(str(target)))
     return {ServerDirectory(program, _locate(one, _find_folder(container, one))): one for one in usual}
+
+
+def _find_directory(server: servers.DatabaseServer, container: ContainerSpec) -> PurePosixPath | None:
+    """Return the directory in the container. RabbitMQ's has its node's name, which differs unless stated."""
+    product, settings = catalogue.PRODUCTS[server.product], servers.combine_settings(container, {})
+    if product.option:
+        return servers.find_directory(server, settings)
+    if server.product == "rabbitmq":
+        user, _, host = settings.env.get("RABBITMQ_NODENAME", "").partition("@")
+        host = host or container.hostname or ""
+        return servers.normalize(product.directory, f"{user or 'rabbit'}@{host}") if host else None
+    if server.product == "meilisearch":
+        stated = servers.find_option(server.arguments, "--db-path") or settings.env.get("MEILI_DB_PATH")
+        return servers.normalize(product.directory, stated or "data.ms")
+    return None
 
 
 def _find_folder(container: ContainerSpec, mount: Mount) -> str:

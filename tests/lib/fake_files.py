@@ -60,6 +60,9 @@ class FakeFiles:
         taken = {to: self.folders.pop(at) for at, to in ((one, other), (other, one)) if at in self.folders}
         self.folders.update(taken)
 
+    async def undo_exchange(self, one) -> None:
+        pass
+
     async def seed(self, folder, seed) -> None:
         if seed.entries:
             self.seeded[folder] = seed.entries

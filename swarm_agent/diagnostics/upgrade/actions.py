@@ -70,8 +70,7 @@ ACTIONS: Final = (
     RequiredAction(
         "Anonymous volumes and the volumes of images outlive their task",
         "If a service relies on an empty volume at each start, list the path in the label "
-        "swarm-agent.ephemeral-volumes. On ZFS before 2.2, also list each path that no task writes to, or "
-        "a new image fails to start. Finish the upgrade before you deploy a new service with such a "
+        "swarm-agent.ephemeral-volumes. Finish the upgrade before you deploy a new service with such a "
         "volume.",
         observations.find_kept,
     ),

@@ -69,6 +69,7 @@ class ImageFileKeeper:
     async def delete_replaced(self, name: str) -> None:
         """Delete a second volume unless a task still uses its files. It stays for good if one wrote there."""
         entry = self._ledger.entries[name]
+        await self._locate(entry.replaced_from)
         if entry.readers:
             users = await local_volumes.list_users(self._engine, entry.replaced_from)
             if any(one["Id"] in entry.readers and local_volumes.has_process(one) for one in users):
@@ -82,8 +83,12 @@ class ImageFileKeeper:
         await self._ledger.drop(name)
 
     async def _locate(self, name: str) -> Path | None:
+        """Return a volume's folder, which an interrupted exchange may have to give back first."""
         volume = await local_volumes.find_volume(self._engine, name)
-        return local_volumes.get_folder(volume) if volume and local_volumes.is_named_by_node(volume) else None
+        if not volume or not local_volumes.is_named_by_node(volume):
+            return None
+        await self._folders.undo_exchange(folder := local_volumes.get_folder(volume))
+        return folder
 
     async def _read(self, folder: Path, image: str) -> ImageFiles | None:
         try:

@@ -25,6 +25,7 @@ from swarm_agent.data.node.project_files.seeded_folders import (
 from swarm_agent.data.node.tree_digest import MAX_ENTRIES, digest_tree
 
 _DISK_TIMEOUT_S = 30.0
+_ASIDE = ".exchanged"
 T = TypeVar("T")
 
 
@@ -81,6 +82,10 @@ class MountFolders:
     async def exchange_folders(self, one: Path, other: Path) -> None:
         await self._access(one, lambda: _exchange_folders(one, other))
 
+    async def undo_exchange(self, one: Path) -> None:
+        """Return a folder that an interrupted ``exchange_folders`` has left under another name."""
+        await self._access(one, lambda: _undo_exchange(one))
+
     async def _access(self, path: Path, call: Callable[[], T]) -> T:
         """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
         try:
@@ -112,8 +117,20 @@ def _is_moved(folder: Path) -> bool:
 
 
 def _exchange_folders(one: Path, other: Path) -> None:
-    syscalls.exchange_paths(one, other)
+    try:
+        syscalls.exchange_paths(one, other)
+    except OSError as err:
+        if err.errno != errno.EINVAL:  # ZFS before 2.2 has no atomic exchange
+            raise
+        aside = one.rename(one.with_suffix(_ASIDE))
+        other.rename(one)
+        aside.rename(other)
     sync_folder(one.parent)
+
+
+def _undo_exchange(one: Path) -> None:
+    if not one.exists() and (aside := one.with_suffix(_ASIDE)).exists():
+        aside.rename(one)
 
 
 def _read_owner(folder: Path) -> tuple[int, int] | None:

@@ -17,8 +17,8 @@ from swarm_agent.data.operations.kept_paths import KeptPathController, RemovedVo
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
 from swarm_agent.data.placement.one_server import ServerFilter, ServerHold
-from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.shared_storage import SharedStorageFilter
+from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
 from swarm_agent.stacks.deployments.early_failure import EarlyFailure

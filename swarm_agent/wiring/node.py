@@ -7,6 +7,7 @@ from pathlib import Path
 from swarm_agent.access.api.listeners import SshSockets
 from swarm_agent.core.extensions import CreateNodePart, CreateServer
 from swarm_agent.data.node.empty_volumes import NodeEmptyVolumes
+from swarm_agent.data.node.kept.compose_replicas import NodeComposeReplicas
 from swarm_agent.data.node.kept.part import NodeKeptVolumes
 from swarm_agent.data.node.part import NodeData, NodeVolumes
 from swarm_agent.data.node.project_files.part import NodeProjectFiles
@@ -41,6 +42,7 @@ def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
         lambda member: NodeVolumeOwners(member.workload.worker.runners, host.mount_folders),
         lambda member: NodeWriteCheck(member, host.mount_folders, host.read_mounted),
         lambda member: NodeEmptyVolumes(member, host.mount_folders),
+        NodeComposeReplicas,
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),
         lambda member: SelfCheck(member, host.connect, host.disk_survey(member.node_files.state_dir)),
         lambda member: FirewallWatch(member, host.read_firewall),

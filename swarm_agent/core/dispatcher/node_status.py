@@ -23,6 +23,7 @@ _NEW_FIELDS: dict[str, Any] = {
     "unwritten_data": {},
     "empty_volumes": (),
     "anonymous_volumes": (),
+    "compose_replicas": (),
     "firewall": None,
     "tunnel_peers": (),
 }

@@ -108,6 +108,7 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
     Node: {
         "held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports},
         "has-firewall": lambda n: () if n.description.firewall is None else (True,),
+        "compose-replica": attrgetter("description.compose_replicas"),
     },
     StoredImage: {"name": attrgetter("names")},
 }

@@ -22,12 +22,14 @@ def add_volumes(store: Store, service: Service, assignment: Assignment) -> Assig
         assignment,
         volumes=_list_required_volumes(store, task),
         donor=_name_donor(store, service, task),
-        keeping=VolumeKeeping(service.image_paths, _awaits_record(store, service)) if keeps else None,
+        keeping=VolumeKeeping(service.image_paths, _awaits_record(store, service, task)) if keeps else None,
     )
 
 
-def _awaits_record(store: Store, service: Service) -> bool:
-    """Return whether a new volume may not simply be created: a backup or an earlier service has its data."""
+def _awaits_record(store: Store, service: Service, task: Task) -> bool:
+    """Return whether a backup, an earlier service or a Compose container may have a new volume's data."""
+    if any(store.nodes.by("compose-replica", f"{task.service_name}.{task.slot}")):
+        return True
     claims = store.volume_claims.by("service", service.spec.name)
     has_left = any(kept_volumes.has_kept_name(claim.service, claim.volume) for claim in claims)
     return has_left or options(service.spec.labels).volume is not None

@@ -65,7 +65,9 @@ def _list_data(service: Service, revision: Revision) -> dict[str, Mount]:
 def _select_refused(view: View, service: Service, name: str, lacking: set[str]) -> set[str]:
     """A node whose local copy is in use stays allowed. It may be the file server."""
     ran = slot_volumes.list_ran(view.tasks.by("service", service.id))
-    users = {one.id: one for one in view.revisions.by("service", service.id) if name in _list_data(service, one)}
+    users = {
+        one.id: one for one in view.revisions.by("service", service.id) if name in _list_data(service, one)
+    }
     nodes = {task.node_id for task in ran if task.revision_id in users}
     claims = list(view.volume_claims.by("volume", name))
     # Without tasks, as after a scaling to 0, a local copy would have left a claim.

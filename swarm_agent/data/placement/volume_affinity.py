@@ -10,9 +10,11 @@ A task first waits for its service's ``predecessors``. Then the first rule that 
 4. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits for its data
    (``claims.is_awaited``), after an operator's choice or a move, and while the obstacle is temporary.
 5. The slot follows other services' claims (``task_data``).
-6. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
+6. A Compose container has the anonymous volumes that the slot takes over: the task runs on that node, or
+   waits, unless its constraints exclude the node.
+7. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
    a new volume with backups.
-7. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
+8. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
 """
 
 from __future__ import annotations
@@ -30,8 +32,10 @@ from swarm_agent.core.control.scheduler.pipeline import TaskBinding
 from swarm_agent.core.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import get_mounts, invalid_node, live, lost_node
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.path_records import HOST_PATH, HostPath
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
@@ -233,6 +237,8 @@ def _choose_claimed(
 ) -> TaskBinding:
     own = claims.derive_claims(view, task)
     candidates = own or task_data.list_inherited(view, service, task)
+    if not candidates and (binding := _follow_compose(view, usage, service, task, requirements, preferences)):
+        return binding
     if not candidates and awaits_paths(view, task, preferences):
         text = "the nodes are checking the host paths of another service that uses the same volume"
         return TaskBinding(wait=(Reason(code=HOST_PATH, nodes=len(usage.rows), text=text),))
@@ -254,6 +260,32 @@ def _choose_claimed(
     return _follow_claim(
         view, usage, task, claim, requirements, preferences, is_own=bool(own), is_awaited=bool(awaited)
     )
+
+
+def _follow_compose(
+    view: View,
+    usage: ClusterUsage,
+    service: Service,
+    task: Task,
+    requirements: Requirements,
+    preferences: Preferences,
+) -> TaskBinding | None:
+    kept = [one for one in get_mounts(view, task).values() if kept_volumes.is_kept(task.service_name, one)]
+    if not kept or STACK_LABEL not in service.spec.labels:
+        return None
+    holders = view.nodes.by("compose-replica", f"{task.service_name}.{task.slot}")
+    suitable = [node for node in holders if node_matches(requirements.constraints, node)]
+    for node in suitable:
+        if not refusal_of(usage, requirements, preferences, node):
+            return TaskBinding(node)
+    if not suitable or not any(slot_volumes.waits_for_data(service, mount) for mount in kept):
+        return None
+    text = (
+        f"its Compose container on node {suitable[0].description.hostname} has its anonymous volumes: "
+        "let the task run there, or remove that container to start without them"
+    )
+    code = refusal_of(usage, requirements, preferences, suitable[0])
+    return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
 
 
 def _rank_claim(claim: VolumeClaim) -> tuple[bool, int, bool, bool]:

@@ -297,20 +297,25 @@ def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):
         site.do(site.cluster.update("web", lambda spec: spec.update(Labels=BACKED_UP)))
 
 
-def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path):
+@pytest.mark.parametrize("name", ["m1", "w1", "w2"])
+def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path, name):
     names = {"project": "shop", "service": "db", "container-number": "1", "oneoff": "False"}
     body = {
         "Image": "store:1",
         "Labels": {f"com.docker.compose.{key}": value for key, value in names.items()},
     }
-    with open_project(tmp_path, equip=equip) as project:
-        site, host = Site(project), project.cluster["m1"]
+    with open_project(tmp_path, 2, equip=equip) as project:
+        site, host = Site(project), project.cluster[name]
         host.engine.images["store:1"], call = IMAGES["store:1"], host.engine.client().call
         site.do(call("POST", "/containers/create", query={"name": "shop-db-1"}, body=body), 0)
         site.do(call("POST", "/containers/shop-db-1/start"), 0)
         (volume,) = host.engine.volumes.values()
         host.files.folders[Path(volume["Mountpoint"])] = "rows"
+        project.sleep(1)
+        site.do(site.cluster.set_node(name, Availability="drain"))
         site.create(template={}, Labels={"com.docker.stack.namespace": "shop"})
-        assert "run docker compose stop" in site.cluster.tasks("shop_db")[0].status.err
+        assert f"its Compose container on node {name}" in project.succeed("why shop_db").out
+        site.do(site.cluster.set_node(name, Availability="active"), 10)
+        assert any("run docker compose stop" in one.status.err for one in site.cluster.tasks("shop_db"))
         site.do(call("POST", "/containers/shop-db-1/stop"))
         assert site.read() == ["rows"]

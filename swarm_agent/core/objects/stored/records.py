@@ -248,6 +248,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     unwritten_data: dict[str, str] = {}
     empty_volumes: tuple[str, ...] = ()  # feature level 15; only those that no task uses
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
+    # Feature level 15. The replicas, such as "shop_db.1", whose Compose containers have anonymous volumes.
+    compose_replicas: tuple[str, ...] = ()
     firewall: HostFirewall | None = None  # feature level 15
     # Feature level 15. While encryption is pending, the numbers of the nodes with a recent handshake.
     tunnel_peers: tuple[int, ...] = ()

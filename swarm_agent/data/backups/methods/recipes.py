@@ -320,7 +320,7 @@ for file in *; do
 done
 """
 
-# A dump has only the server's own files. Others, such as those of SELECT INTO OUTFILE, are backed up as files.
+# A dump stands only for the server's own files. Others, such as exports, are backed up as files.
 _SQL_FILES = (
     *("/mysql", "/performance_schema", "/sys", "#*", "/.rocksdb"),
     *("*.ibd", "*.ibu", "*.isl", "*.frm", "*.sdi", "*.par", "*.TRG", "*.TRN", "db.opt"),

@@ -67,6 +67,20 @@ async def inherit_from_compose(
             await move_data(engine, files, anonymous, lasting)
 
 
+async def list_compose_replicas(engine: Engine) -> tuple[str, ...]:
+    """Return the replicas, such as ``shop_db.1``, for which ``inherit_from_compose`` has a container."""
+    found = set()
+    for container in await _list_containers(engine, "com.docker.compose.oneoff=False"):
+        names = (one.get("Name") or "" for one in container["Mounts"] or ())
+        if any(map(kept_volumes.ANONYMOUS_NAME.fullmatch, names)) and not _is_task(container):
+            project, service, number = (
+                container["Labels"].get(f"com.docker.compose.{key}", "")
+                for key in ("project", "service", "container-number")
+            )
+            found.add(f"{project}_{service}.{number}")
+    return tuple(sorted(found))
+
+
 async def _is_empty(engine: Engine, files: MountFolders, name: str) -> bool:
     """Return whether a volume is missing, or is as empty as an interrupted move leaves it."""
     if (volume := await local_volumes.find_volume(engine, name)) is None:

@@ -143,7 +143,8 @@ def test_mariadb_and_mysql_return_with_their_accounts(node, monkeypatch, product
         if product == "mariadb":
             query("CREATE USER healthcheck@localhost IDENTIFIED BY 'a\"b'", "root")
             (node.data / ".my-healthcheck.cnf").write_text('[mariadb-client]\npassword=a"b\n')
-        own = [node.data / name for name in ("notes.txt", "shop/export.csv", "old exports/2024.tsv")]
+        own = [node.data / "notes.txt", node.data / "shop/export.csv"]
+        own += [node.data / "old exports/2024.tsv"] * (root == "known")  # the former dump refuses it
         for path in own:
             path.parent.mkdir(exist_ok=True)
             path.write_text(path.name)

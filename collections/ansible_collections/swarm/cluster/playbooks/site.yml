@@ -40,7 +40,7 @@
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
-    cluster_has_facts: true  # the roles reuse those of the checks
+    cluster_has_facts: "{{ 'always' not in ansible_skip_tags }}"  # the roles reuse those of the checks
   pre_tasks:
     - name: Check and compare each host, and end the play for those without drift
       ansible.builtin.import_tasks: tasks/prepare.yml

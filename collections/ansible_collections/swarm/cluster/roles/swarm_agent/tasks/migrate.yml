@@ -10,9 +10,10 @@
   vars:
     # The coordinator may be outside this run, so one host delegates to it.
     swarm_agent_delegates: "{{ swarm_agent_migration.coordinator != '' and inventory_hostname == swarm_agent_migration.hosts[0] }}"
+    swarm_agent_is_manager: "{{ ansible_facts.cluster_host.stored.role == 'manager' }}"
     swarm_agent_unlock_key: >-
       {{ hostvars[swarm_agent_migration.hosts[0]].swarm_agent_held.unlock_key | default('')
-         if ansible_facts.cluster_host.stored.role == 'manager' else '' }}
+         if swarm_agent_is_manager else '' }}
   block:
     - name: Run preflight checks
       ansible.builtin.import_tasks: preflight.yml

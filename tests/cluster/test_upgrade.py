@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -28,11 +29,24 @@ RESTARTED_TOGETHER = (
 )
 
 
+_MEMFD = """import ctypes, os
+os.MFD_CLOEXEC = 1
+os.memfd_create = lambda name, flags: ctypes.CDLL(None).memfd_create(name.encode(), flags)
+"""
+
+
+def copy_release(folder, commit):
+    """Return its source. The first releases need ``os.memfd_create``, which portable Pythons lack."""
+    source = shutil.copytree(released.check_out(commit), folder / "source", symlinks=True)
+    (source / "sitecustomize.py").write_text(_MEMFD)
+    return source
+
+
 @contextlib.contextmanager
 def released_swarm(folder, commit, engines=None):
     if not released.is_available(commit):
         pytest.skip(f"not applicable: this checkout's history lacks {commit}")
-    with swarm_lab(folder, source=released.check_out(commit), engines=engines) as lab:
+    with swarm_lab(folder, source=copy_release(folder, commit), engines=engines) as lab:
         if commit == released.FORMAT_1:  # it resolved no service names on hosts with an ndots option
             for host in lab.hosts.values():
                 (host.folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")

@@ -137,7 +137,7 @@ def check_required_actions(swarm):
         paths = ("/swarm", "/services", "/swarm-agent/identities", "/swarm-agent/policies")
         return [swarm.get(1, path) for path in paths], list_versions(swarm), list_containers(swarm)
 
-    swarm.hosts.ssh(1, "swarmctl identity set support --role viewer --stack shop")
+    swarm.hosts.ssh(1, "swarmctl identity set support --role viewer --stack shop --expires 24h")
     before, output = read_state(), run_playbook(swarm, *UPGRADE, "--check")
     assert "changed: [" not in output.partition("Check that no reachable port closes")[0]
     assert "cannot list the" not in output

@@ -296,7 +296,7 @@ def check_downgrade_is_refused(swarm):
     assert list_versions(swarm) == before
 
 
-def check_backup_restores(swarm):
+def check_backup_restores(swarm, *words):
     """On two of the hosts. Volumes are not part of a backup, and stay on the hosts."""
     objects, rows = read_objects(swarm), query(swarm, "select id from orders").split()
     for number in swarm.numbers[2:]:
@@ -305,7 +305,8 @@ def check_backup_restores(swarm):
         swarm.docker(number, "swarm", "leave", "--force")
         swarm.hosts.ssh(number, "rm -rf /var/lib/swarm-agent/images/*")
     swarm.hosts.write_inventory([1], [2])
-    output = run_playbook(swarm, "restore.yml", "-e", "cluster_backup=old.backup cluster_backup_key=old.key")
+    paths = "cluster_backup=old.backup cluster_backup_key=old.key"
+    output = run_playbook(swarm, "restore.yml", "-e", paths, *words)
     assert all(re.search(rf"service +{name} +\d+ of", output) for name in SERVICES)
     wait_for("a new row", lambda: any(map(str.isdigit, read_writer_log(swarm))), timeout=300, every=2)
     assert set(rows) < set(query(swarm, "select id from orders").split())
@@ -374,7 +375,7 @@ def test_format_1_is_migrated_and_restored():
             runs = list_completed_runs(swarm)
             check_downgrade_is_refused(swarm)
             wait_for("a scheduled run", lambda: list_completed_runs(swarm) - runs, timeout=180, every=3)
-        check_backup_restores(swarm)
+        check_backup_restores(swarm, "-e", "swarm_encrypt_networks=false")
 
 
 @pytest.mark.xdist_group("second")

@@ -83,7 +83,7 @@ def test_newer_copy_is_offered_after_a_second_failure():
         )
         advice = await world.explain()
         assert "swarmctl volume failover data" in advice
-        assert re.search(rf"set aside at \S+ on {first}, .* volume restore data --copy data --force", advice)
+        assert re.search(rf"failover has lost, [^;]* restore data --copy data --node {first} --force", advice)
         world.rewinds.add("data")
         assert await world.run("restore", Backup="copy:data", Force=True) == ""
         assert world.history["data"][: len(rows)] == rows

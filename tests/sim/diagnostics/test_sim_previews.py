@@ -236,7 +236,7 @@ def test_refusals_are_those_of_the_command(shop):
 def test_action_that_waits_for_a_job_shows_its_end_result(shop, action):
     start_job(shop)
     before, page = observe(shop), preview(shop, **action)
-    assert "this change waits" in page.text
+    assert "so the change waits for it" in page.text
     assert confirm(shop, page.form).status == 303
     shop.sleep(100)
     before = {key: one for key, one in before.items() if key[0] != "job"}  # it has completed

@@ -7,7 +7,9 @@ services:
     command:
       - sh
       - -c
-      - trap 'n=3' TERM; n=-1; while [ $$n != 0 ]; do hostname >>/data/log; n=$$((n - 1)); sleep 1; done
+      - >-
+        trap 'n=3' TERM; n=-1; read id </proc/sys/kernel/random/uuid;
+        while [ $$n != 0 ]; do echo $$id >>/data/log; n=$$((n - 1)); sleep 1; done
     stop_signal: SIGTERM
     volumes: ["ledger:/data"]
     deploy:

@@ -4,6 +4,7 @@
 ``./run bench loop`` the leader's whole loop with nodes that obey at once (``loop``), ``./run bench dispatcher`` what nodes are told of the
 network (``dispatcher``), ``./run bench network`` packets beside the kernel's own ways (``network``), ``./run bench api`` calls in a swarm with many
 services, beside Docker's (``api``), ``./run bench dashboard`` what open pages cost (``dashboard``), ``./run bench playbook`` the way from bare hosts to a served request (``playbook``).
+``./run bench defaults`` compares what both swarms do with data, traffic, ports and logs (``defaults``).
 ``./run bench usage`` measures what resource usage reports cost (``usage``).
 ``./run bench volumes`` measures moves, replication, failover and the pause of a backup (``volumes``).
 ``./run bench silent`` measures for how long a silent host costs connections (``silent``).
@@ -37,6 +38,7 @@ from tests.bench import (
     api,
     capacity,
     dashboard,
+    defaults,
     dispatcher,
     distant,
     encryption,
@@ -287,6 +289,7 @@ def main() -> None:
         "api": api.main,
         "capacity": capacity.main,
         "dashboard": dashboard.main,
+        "defaults": defaults.main,
         "playbook": playbook.main,
         "distant": distant.main,
         "scale": scale.main,

@@ -2,14 +2,16 @@
 
 ansible-test makes its virtual environments with a ``get-pip.py`` that it fetches from a site of its own; what lies in its cache
 already is not fetched. The stand-in below takes Python's own pip, which then asks the package index alone.
-Only the check ``pylint`` needs another site: ansible-core 2.22 takes its dependency dill from GitHub.
+The check ``pylint`` would take dill from GitHub, so a copy of ansible-test asks for its release instead.
 
 Without arguments, the check of ``galaxy_import`` follows.
 """
 
 from __future__ import annotations
 
+import importlib.metadata
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -31,6 +33,16 @@ sys.exit(subprocess.run([sys.executable, "-m", "pip", "install", *asked], env=en
 """
 # PowerShell, of which there is none.
 SKIPPED = ("pslint",)
+DILL = "dill==0.4.1"
+
+
+def copy_ansible_test(folder: Path) -> None:
+    """Copy the package, with dill from the package index. It expects ``ansible`` beside it."""
+    installed = Path(str(importlib.metadata.distribution("ansible-core").locate_file("")))
+    shutil.copytree(installed / "ansible_test", folder / "ansible_test")
+    (folder / "ansible").symlink_to(installed / "ansible")
+    requirements = folder / "ansible_test/_data/requirements/sanity.pylint.txt"
+    requirements.write_text(re.sub("(?m)^dill @.*", DILL, requirements.read_text()))
 
 
 def main() -> int:
@@ -45,6 +57,7 @@ def main() -> int:
             if source.is_file():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(source, target)
+        copy_ansible_test(programs := Path(scratch) / "programs")
         words = ["--local", "--python", f"{sys.version_info[0]}.{sys.version_info[1]}", "--color", "no"]
         for name in SKIPPED:
             words += ["--skip-test", name]
@@ -54,6 +67,7 @@ def main() -> int:
             env={
                 **os.environ,
                 "HOME": str(HOME),
+                "PYTHONPATH": os.pathsep.join(filter(None, (str(programs), os.environ.get("PYTHONPATH")))),
                 # also where no environment is activated
                 "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             },

@@ -363,6 +363,22 @@ def test_returning_owner_keeps_its_unsent_data(nodes):
     assert {path.name for path in old.locate(step.keep_as).iterdir()} == {"large", "unsent"}
 
 
+def test_former_owner_receives_blocks_that_were_cloned_from_its_own_snapshot(nodes):
+    old, new = nodes
+    step = new_step(True, existing="keep")
+    step = replace(step, keep_as=f"{step.volume}-kept")
+    (old.create(step) / "large").write_bytes(content := os.urandom(4 * MIB))
+    transfer(old, new, step)
+    new.do("activate", step)
+    root = new.locate(step.volume)
+    run("cp", "--reflink=always", str(root / "large"), str(root / "clone"))
+    (root / "large").unlink()
+    transfer(new, old, step, snapshot=2)
+    assert transfer(new, old, step, snapshot=3) < MIB
+    old.do("activate", step, snapshot=3)
+    assert (old.locate(step.volume) / "clone").read_bytes() == content
+
+
 def test_adoption_keeps_the_data_and_removes_ended_tasks(nodes):
     node, step = nodes[0], new_step(False)
     populate(node.create(step))

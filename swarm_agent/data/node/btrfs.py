@@ -20,6 +20,9 @@ from swarm_agent.data.node.volume_support import (
 
 log = logging.getLogger(__name__)
 
+# Before 6.10.1, btrfs-progs cannot clone blocks from a parent that this host took itself as the former owner.
+NO_CLONE_SOURCE = "clone: did not find source subvol"
+
 
 def is_subvolume(path: Path) -> bool:
     return path.is_dir() and path.lstat().st_ino == SUBVOLUME_INODE

@@ -179,7 +179,20 @@ async def _pull_snapshot(
     pool = storage.open_pool(step.volume)
     snapshots = await pool.list_snapshots()
     await pool.expire(snapshots)  # what interrupted transfers have left
-    known = tuple(snapshots.values())
+    try:
+        await _receive_snapshot(step, storage, identity, progress, tuple(snapshots.values()))
+    except VolumeError as err:
+        if btrfs.NO_CLONE_SOURCE not in str(err):
+            raise
+        log.info("copying all of volume %s, because btrfs cannot apply its changes: %s", step.volume, err)
+        await _receive_snapshot(step, storage, identity, progress, ())
+
+
+async def _receive_snapshot(
+    step: VolumeStep, storage: VolumeStorage, identity: Identity, progress: Progress, known: tuple[str, ...]
+) -> None:
+    """``known``: the UUIDs of the snapshots from which the source may send only the changes."""
+    pool = storage.open_pool(step.volume)
     async with _request(step, identity, known) as (channel, response):
         if pool.live.exists():  # from when this node was the owner; it may have unsent writes
             await btrfs.set_read_only(pool.live, True)

@@ -163,7 +163,8 @@ class NodeModule:
             if self.params[option] is not None
         ]
         if labels is not None:
-            gone = set(spec.get("Labels") or ()) - {*labels, *self.params["keep_labels"], *_kept_labels.OF_NODE} if self.params["labels_mode"] == "replace" else ()
+            kept = {*labels, *self.params["keep_labels"], *_kept_labels.OF_NODE}
+            gone = set(spec.get("Labels") or ()) - kept if self.params["labels_mode"] == "replace" else ()
             # A label may have an empty value, which is not the same as no label.
             found += [_compare.Assignment(("Labels", key), value, lambda v: v) for key, value in sorted(labels.items())]
             found += [_compare.Assignment(("Labels", key), None, lambda v: v) for key in sorted(gone)]

@@ -66,6 +66,7 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
     if not missing and volume["OwnerID"] and volume["OwnerID"] not in nodes:
         missing = [(volume["Owner"], "-")]
     absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
+    absence = "anonymous" if any(claim.get("Anonymous") for claim in volume["Claims"]) else absence
     for node, service in dict.fromkeys(missing):  # each replica has a claim
         yield name, node, absence, service, "-", last_backup, verified, activity
     for standby in volume["Standbys"]:

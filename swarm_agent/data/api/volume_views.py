@@ -101,6 +101,7 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     """The copy that a slot uses. ``Pending``: it was chosen, and no task has run on it yet.
 
     ``Awaited``: the slot's next task would wait for this copy.
+    ``Anonymous``: a task from before the upgrade still has the data in an anonymous volume.
     """
 
     service: str
@@ -111,6 +112,7 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     deleted: bool
     previous: list[str]
     awaited: bool
+    anonymous: bool
 
 
 class HostNameView(ApiAnswer, frozen=True, kw_only=True):
@@ -514,7 +516,10 @@ def show_migration(one: migrations.UndoneMigration) -> UndoneMigrationView:
 def show_claim(view: View, claim: VolumeClaim) -> VolumeClaimView:
     service = slot_volumes.find_service(view, claim) if slot_volumes.is_declared(view, claim) else None
     task = service and slot_volumes.sketch_task(service, claim.slot)
+    mount = task and get_mounts(view, task).get(claim.volume)
+    paths = slot_volumes.list_uninherited(service, slot_volumes.list_tasks(view, claim)) if service else ()
     return VolumeClaimView(
+        anonymous=bool(mount and mount.target in paths),
         awaited=bool(service and task and (claim.pending or claims.is_awaited(view, service, task, claim))),
         service=claim.service,
         slot=claim.slot,

@@ -252,6 +252,9 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
         site.do(upgrade(site.cluster))
         assert site.list_running() == before
         assert site.cluster.service("shop_db").kept_paths == ("/data",)
+        assert [NAME, before[0][0].name, "anonymous"] in [
+            line.split()[:3] for line in project.succeed("volume ls").out.splitlines()
+        ]
         if end == "removal":
             site.do(site.cluster.remove("shop_db"))
             assert site.list_expiring() == site.list_filled() != []

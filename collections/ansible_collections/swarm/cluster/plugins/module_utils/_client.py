@@ -80,7 +80,7 @@ class _ContextConnection(http.client.HTTPConnection):
         with theirs:
             command = ["docker", "--context=" + self._name, "system", "dial-stdio"]
             try:
-                self._process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=subprocess.PIPE)
+                self._process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=subprocess.PIPE)  # pylint: disable=ansible-bad-function
             except OSError as error:
                 raise Unreachable("the option context needs the docker CLI: %s" % error) from error
 

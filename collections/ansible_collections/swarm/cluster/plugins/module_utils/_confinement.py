@@ -31,7 +31,7 @@ def inspect() -> dict[str, Any]:
     """Return the facts for this module's advice. ``namespaces`` is None if that cannot be tried."""
     namespaces = None
     if shutil.which("unshare"):
-        done = subprocess.run(["unshare", "--net", "true"], capture_output=True, timeout=60, check=False)
+        done = subprocess.run(["unshare", "--net", "true"], capture_output=True, timeout=60, check=False)  # pylint: disable=ansible-bad-function
         namespaces = done.returncode == 0
     user_namespace = _read("/proc/self/uid_map").split()[2:] not in ([], ["4294967295"])
     controllers = _read("/sys/fs/cgroup/cgroup.controllers").split()

@@ -120,7 +120,7 @@ def _query_helper(helper: str, registry: str) -> dict[str, str]:
     """Return the login that one of Docker's credential helpers keeps, or {}. Raises ValueError."""
     command = f"docker-credential-{helper}"
     try:
-        done = subprocess.run(
+        done = subprocess.run(  # pylint: disable=ansible-bad-function
             [command, "get"],
             input=registry.encode(),
             capture_output=True,

@@ -62,7 +62,7 @@ def call(*words: str, timeout: int = 60) -> tuple[int, str]:
 
 
 def _call_once(words: tuple[str, ...], timeout: int) -> tuple[int, str]:
-    done = subprocess.run(
+    done = subprocess.run(  # pylint: disable=ansible-bad-function
         ["timeout", "--kill-after=10", str(timeout), *words],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

@@ -205,7 +205,7 @@ def _send_frames(frame: bytes, remotes: list[str]) -> None:
 
 
 def _run_batch(program: str, lines: Iterable[str]) -> None:
-    done = subprocess.run(
+    done = subprocess.run(  # pylint: disable=ansible-bad-function
         [program, "-batch", "-"],
         input="".join(f"{line}\n" for line in lines),
         capture_output=True,

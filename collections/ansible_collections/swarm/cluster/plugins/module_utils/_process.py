@@ -28,7 +28,7 @@ _CONFIGURATION = "configuration "
 
 def _systemctl(*words):
     try:
-        return subprocess.run(
+        return subprocess.run(  # pylint: disable=ansible-bad-function
             ["systemctl"] + list(words), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=20, check=False
         ).stdout
     except (OSError, subprocess.TimeoutExpired):
@@ -105,7 +105,9 @@ def age(seen):
 def last_words(name, lines=5):
     command = ["journalctl", "--unit", name, "--lines", str(lines), "--no-pager", "--output", "cat"]
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=10, check=False)
+        done = subprocess.run(  # pylint: disable=ansible-bad-function
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=10, check=False
+        )
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return done.stdout.strip()

@@ -48,7 +48,7 @@ class AgentPython(NamedTuple):
 def probe(path: Path) -> AgentPython:
     """Run an interpreter. Raises PythonError if the agent cannot use it."""
     try:
-        done = subprocess.run(
+        done = subprocess.run(  # pylint: disable=ansible-bad-function
             [path, "-I", "-S", "-c", _PROBE],
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -124,7 +124,7 @@ def install_portable(archive: Path, prefix: Path, ca_bundle: str) -> Path:
         urls = [path.as_uri() for path in sorted(scratch.glob("*.conda"))]
         (scratch / "packages.txt").write_text("\n".join(["@EXPLICIT", *urls, ""]))
         command = [str(scratch / "micromamba"), "create", "--yes", "--quiet", "--offline", "--no-rc"]
-        done = subprocess.run(
+        done = subprocess.run(  # pylint: disable=ansible-bad-function
             [*command, f"--prefix={prefix}", f"--file={scratch / 'packages.txt'}"],
             env={"HOME": name, "MAMBA_ROOT_PREFIX": str(scratch / "root"), "PATH": os.defpath},
             stdin=subprocess.DEVNULL,

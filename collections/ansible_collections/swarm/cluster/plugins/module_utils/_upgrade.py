@@ -184,7 +184,7 @@ def serve_dns(directory: Path) -> Iterator[None]:
                 continue
             command = [str(version), "-I", "-m", "swarm_agent.netd.standby_dns", str(STATE / "net")]
             server = stack.enter_context(
-                subprocess.Popen(
+                subprocess.Popen(  # pylint: disable=ansible-bad-function
                     command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
                 )
             )

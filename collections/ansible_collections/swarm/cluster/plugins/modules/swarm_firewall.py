@@ -129,7 +129,7 @@ class FirewallChange(NamedTuple):
 
 def run(*command: str, check: bool = True) -> str:
     environment = {**os.environ, "LC_ALL": "C"}
-    done = subprocess.run(
+    done = subprocess.run(  # pylint: disable=ansible-bad-function
         command, capture_output=True, text=True, timeout=TIMEOUT_S, env=environment, check=False
     )
     if check and done.returncode:

@@ -103,7 +103,7 @@ def query_swarm(module: AnsibleModule) -> dict[str, Any]:
 def list_tables() -> list[str]:
     # `nft list tables` reads all sets, and an old nft crashes on those of a newer one.
     try:
-        done = subprocess.run(
+        done = subprocess.run(  # pylint: disable=ansible-bad-function
             ["nft", "list", "chains"], capture_output=True, text=True, timeout=20, check=False
         )
     except (OSError, subprocess.TimeoutExpired):

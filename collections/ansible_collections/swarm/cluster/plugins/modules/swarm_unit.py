@@ -154,7 +154,7 @@ class UnitModule:
 
     def systemctl(self, *words):
         try:
-            done = subprocess.run(
+            done = subprocess.run(  # pylint: disable=ansible-bad-function
                 ["systemctl"] + list(words),
                 stdin=subprocess.DEVNULL,
                 capture_output=True,

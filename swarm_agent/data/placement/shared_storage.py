@@ -14,6 +14,7 @@ from swarm_agent.core.control.scheduler.pipeline import NodeCheck, PlacementFilt
 from swarm_agent.core.control.scheduler.usage import NodeUsage
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Node, Revision, Service
 from swarm_agent.core.objects.volumes import describe_data, is_shared, list_directories, list_mounts
@@ -41,7 +42,7 @@ class SharedStorageCheck(NodeCheck):
 
 class SharedStorageFilter(PlacementFilter):
     def build_check(self, view: View, service: Service, revision: Revision) -> NodeCheck | None:
-        mounts = _list_data(service, revision)
+        mounts = _list_data(service, revision) if defaults.container(revision.template).mounts else None
         # Agents of the previous release do not report their network file systems.
         if not mounts or view.cluster is None or not features.is_upgraded(view.cluster.feature_level):
             return None

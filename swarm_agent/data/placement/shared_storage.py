@@ -34,7 +34,10 @@ class SharedStorageCheck(NodeCheck):
 
     def explain(self, nodes: int) -> str:
         where = on_nodes(f"{self.data} is not the shared storage that the service has used")(nodes)
-        return f"{where}: provide it there, or set the label {PREFIX}volume-affinity to prefer"
+        return (
+            f"{where}: to keep the data, mount that storage there; "
+            f"to start without it, set the label {PREFIX}volume-affinity to prefer"
+        )
 
     def prefers(self, node_id: str) -> bool:
         return node_id not in self.local
@@ -64,7 +67,7 @@ def _list_data(service: Service, revision: Revision) -> dict[str, Mount]:
 
 
 def _select_refused(view: View, service: Service, name: str, lacking: set[str]) -> set[str]:
-    """A node whose local copy is in use stays allowed. It may be the file server."""
+    """Return the nodes that may get no task. One whose local copy is in use may be the file server."""
     ran = slot_volumes.list_ran(view.tasks.by("service", service.id))
     users = {
         one.id: one for one in view.revisions.by("service", service.id) if name in _list_data(service, one)

@@ -191,7 +191,7 @@ async def _pull_snapshot(
 async def _receive_snapshot(
     step: VolumeStep, storage: VolumeStorage, identity: Identity, progress: Progress, known: tuple[str, ...]
 ) -> None:
-    """``known``: the UUIDs of the snapshots from which the source may send only the changes."""
+    """Copy the step's snapshot, as changes to one with a UUID in ``known`` if the source has that too."""
     pool = storage.open_pool(step.volume)
     async with _request(step, identity, known) as (channel, response):
         if pool.live.exists():  # from when this node was the owner; it may have unsent writes

@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 class NodeComposeReplicas(NodePart):
-    """Lists the containers after their events, and after each description that has an anonymous volume."""
+    """Adds the replicas that Compose containers have data for to the node's description."""
 
     def __init__(self, member: LocalMember) -> None:
         self._engine, self._on_change = member.context.engine, member.describer.report_change

@@ -83,7 +83,7 @@ class MountFolders:
         await self._access(one, lambda: _exchange_folders(one, other))
 
     async def undo_exchange(self, one: Path) -> None:
-        """Return a folder that an interrupted ``exchange_folders`` has left under another name."""
+        """Rename a folder back if an interrupted ``exchange_folders`` has left it under another name."""
         await self._access(one, lambda: _undo_exchange(one))
 
     async def _access(self, path: Path, call: Callable[[], T]) -> T:

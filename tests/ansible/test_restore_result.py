@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from devtools.hosts.swarm import play
+from swarm_agent.core.objects import features
 
 pytestmark = pytest.mark.part("cluster-services")
 
@@ -29,7 +30,8 @@ class Agent(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         server, found = self.server, []
         if self.path == "/info":
-            found = {"Swarm": {"LocalNodeState": "active", "ControlAvailable": True}}
+            swarm = {"LocalNodeState": "active", "ControlAvailable": True, "FeatureLevel": features.CURRENT}
+            found = {"Swarm": swarm}
         elif self.path.startswith("/services"):
             found = [{"ID": name, "Spec": {"Name": name, "Mode": MODES[name]}} for name in server.names]
         elif "restored-data" in self.path:

@@ -16,8 +16,14 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
-from swarm_agent.core.objects.stored.records import Node, Revision, Service
-from swarm_agent.core.objects.volumes import describe_data, is_shared, list_directories, list_mounts
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, VolumeClaim
+from swarm_agent.core.objects.volumes import (
+    TEMPLATED,
+    describe_data,
+    is_shared,
+    list_directories,
+    list_mounts,
+)
 from swarm_agent.core.store import View
 
 
@@ -66,6 +72,12 @@ def _list_data(service: Service, revision: Revision) -> dict[str, Mount]:
     return {one.source or "": one for one in awaited if slot_volumes.is_tracked(service)}
 
 
+def _list_claims(view: View, service: Service, name: str) -> list[VolumeClaim]:
+    """Return the claims on local copies. A name with a template has another one for each slot."""
+    index = ("service", service.spec.name) if TEMPLATED in name else ("volume", name)
+    return list(view.volume_claims.by(*index))
+
+
 def _select_refused(view: View, service: Service, name: str, lacking: set[str]) -> set[str]:
     """Return the nodes that may get no task. One whose local copy is in use may be the file server."""
     ran = slot_volumes.list_ran(view.tasks.by("service", service.id))
@@ -73,7 +85,7 @@ def _select_refused(view: View, service: Service, name: str, lacking: set[str]) 
         one.id: one for one in view.revisions.by("service", service.id) if name in _list_data(service, one)
     }
     nodes = {task.node_id for task in ran if task.revision_id in users}
-    claims = list(view.volume_claims.by("volume", name))
+    claims = _list_claims(view, service, name)
     # Without tasks, as after a scaling to 0, a local copy would have left a claim.
     is_unclaimed = any(one.has_run for one in users.values()) and not claims and not nodes
     if not is_unclaimed and nodes <= lacking:

@@ -50,8 +50,8 @@ ACTIONS: Final = (
     RequiredAction(
         "A replica waits for its data",
         "Give each cache the label swarm-agent.volume-affinity=prefer, which restarts no task. Mount "
-        "configuration with :ro. A script that drains a node must no longer wait for these replicas to "
-        "move.",
+        "configuration with :ro, and shared storage on every node. A script that drains a node must no "
+        "longer wait for these replicas to move.",
         observations.find_waiting,
     ),
     RequiredAction(

@@ -292,6 +292,9 @@ def test_task_waits_for_a_node_on_which_its_nfs_volume_was_created(swarm):
     assert swarm.hosts() == []
     swarm.report("n3", **external)
     assert swarm.hosts() == ["n3"]
+    swarm.remove_node("n1")
+    swarm.remove_node("n3")
+    assert swarm.hosts() == []
 
 
 def test_options_of_an_existing_volume_are_reported_as_ignored(swarm):

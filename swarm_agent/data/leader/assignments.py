@@ -28,7 +28,7 @@ def add_volumes(store: Store, service: Service, assignment: Assignment) -> Assig
 
 def _awaits_record(store: Store, service: Service, task: Task) -> bool:
     """Return whether a backup, an earlier service or a Compose container may have a new volume's data."""
-    if any(store.nodes.by("compose-replica", f"{task.service_name}.{task.slot}")):
+    if data_map.list_compose_nodes(store, service, task.slot):
         return True
     claims = store.volume_claims.by("service", service.spec.name)
     has_left = any(kept_volumes.has_kept_name(claim.service, claim.volume) for claim in claims)

@@ -34,6 +34,8 @@ from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Node, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import classify_mount, has_copy, resolve_mounts, resolve_path_mounts
@@ -348,6 +350,21 @@ def wants_standbys(view: View, name: str) -> bool:
     return policy is not None and policy.standbys > 0
 
 
+def starts_in_pool(view: View, name: str) -> bool:
+    """Return whether a new volume is created in a pool. Compose's data is taken over outside it."""
+    if not wants_standbys(view, name):
+        return False
+    return not any(list_compose_nodes(view, user.service, user.slot) for user in list_writers(view, name))
+
+
+def list_compose_nodes(view: View, service: Service, slot: int) -> list[Node]:
+    """Return the nodes within the constraints on which the slot's Compose container has anonymous volumes."""
+    holders = list(view.nodes.by("compose-replica", f"{service.spec.name}.{slot}"))
+    if not holders or STACK_LABEL not in service.spec.labels:
+        return []
+    return [node for node in holders if node_matches(defaults.constraints(service.spec.task_template), node)]
+
+
 def is_pinned(view: View, volume: ManagedVolume) -> bool:
     """Whether tasks run only on the owner. A volume that was merely moved by hand follows its claim."""
     return volume.replicated or volume.operation is not None or find_policy(view, volume.id) is not None
@@ -357,7 +374,7 @@ def is_unplaced(view: View, volume: ManagedVolume) -> bool:
     """Whether the record only holds a lookup, and the volume is created wherever its first task starts."""
     if volume.lookup is None or volume.epoch or "restore" in volume.results:
         return False
-    return not is_busy(volume) and not wants_standbys(view, volume.id)
+    return not is_busy(volume) and not starts_in_pool(view, volume.id)
 
 
 def is_busy(volume: ManagedVolume) -> bool:

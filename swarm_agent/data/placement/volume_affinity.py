@@ -35,7 +35,6 @@ from swarm_agent.core.control.tasks import get_mounts, invalid_node, live, lost_
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.path_records import HOST_PATH, HostPath
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
@@ -110,7 +109,7 @@ def find_uncreated(view: View, usage: ClusterUsage, task: Task) -> str:
     for name in get_mounts(view, task) if groups.is_in_use(view) else ():
         exists = name in usage.volumes or data_map.list_claimed(view, name)
         is_placed = exists or task_data.get_committed(view).volumes.get(name)
-        if not is_placed and data_map.wants_standbys(view, name):
+        if not is_placed and data_map.starts_in_pool(view, name):
             return name
     return ""
 
@@ -271,10 +270,7 @@ def _follow_compose(
     preferences: Preferences,
 ) -> TaskBinding | None:
     kept = [one for one in get_mounts(view, task).values() if kept_volumes.is_kept(task.service_name, one)]
-    if not kept or STACK_LABEL not in service.spec.labels:
-        return None
-    holders = view.nodes.by("compose-replica", f"{task.service_name}.{task.slot}")
-    suitable = [node for node in holders if node_matches(requirements.constraints, node)]
+    suitable = data_map.list_compose_nodes(view, service, task.slot) if kept else []
     for node in suitable:
         if not refusal_of(usage, requirements, preferences, node):
             return TaskBinding(node)

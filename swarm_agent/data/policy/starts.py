@@ -72,7 +72,7 @@ class VolumePolicyPass:
         if not claimed and is_tracked and lookups.has_placed_writer(tx.view, name):
             return  # its claim decides, because a copy elsewhere may be a reader's empty one
         if lookups.is_needed(tx.view, tx.usage, name):
-            if not self._policy.standbys or name in tx.usage.volumes:
+            if not data_map.starts_in_pool(tx.view, name) or name in tx.usage.volumes:
                 new_volumes.create(tx, self._planner, name)
             elif node_id := self._choose_first_owner():
                 new_volumes.create(tx, self._planner, name, node_id)
@@ -85,7 +85,7 @@ class VolumePolicyPass:
                 tx.view, volume
             ):
                 tx.put(volume)
-        elif self._policy.standbys and (node_id := self._choose_first_owner()):
+        elif data_map.starts_in_pool(tx.view, name) and (node_id := self._choose_first_owner()):
             tx.put(self._planner.create(name, node_id, epoch=0))
 
     def _choose_first_owner(self, chosen: str = "") -> str:

@@ -11,7 +11,7 @@ from swarm_agent.data.node.kept import expiry, part
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_project import open_project
-from tests.sim.data.test_sim_volumes import BACKED_UP
+from tests.sim.data.test_sim_volumes import BACKED_UP, REPLICATED
 
 REDIS = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["redis-server"], "WorkingDir": "/data"}
 IMAGES = {
@@ -300,8 +300,10 @@ def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):
         site.do(site.cluster.update("web", lambda spec: spec.update(Labels=BACKED_UP)))
 
 
-@pytest.mark.parametrize("name", ["m1", "w1", "w2"])
-def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path, name):
+@pytest.mark.parametrize(
+    ("name", "labels"), [("m1", {}), ("w1", BACKED_UP), ("w2", REPLICATED), ("w1", BACKED_UP | REPLICATED)]
+)
+def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path, name, labels):
     names = {"project": "shop", "service": "db", "container-number": "1", "oneoff": "False"}
     body = {
         "Image": "store:1",
@@ -316,9 +318,15 @@ def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path, na
         host.files.folders[Path(volume["Mountpoint"])] = "rows"
         project.sleep(1)
         site.do(site.cluster.set_node(name, Availability="drain"))
-        site.create(template={}, Labels={"com.docker.stack.namespace": "shop"})
+        site.do(site.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="}), 0)
+        site.create(template={}, Labels={"com.docker.stack.namespace": "shop", **labels})
         assert f"its Compose container on node {name}" in project.succeed("why shop_db").out
         site.do(site.cluster.set_node(name, Availability="active"), 10)
         assert any("run docker compose stop" in one.status.err for one in site.cluster.tasks("shop_db"))
         site.do(call("POST", "/containers/shop-db-1/stop"))
-        assert site.read() == ["rows"]
+        assert site.list_filled() == [NAME]
+        site.sleep(30)
+        assert [one for one, _ in site.list_running()] == [host]
+        assert [one.id for one in site.cluster.store.volumes.all() if one.replicated] == [NAME] * (
+            REPLICATED.items() <= labels.items()
+        )

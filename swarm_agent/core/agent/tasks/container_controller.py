@@ -225,7 +225,7 @@ class ContainerController:
             if not gate.is_open:  # it must not count as running for a moment
                 raise TaskFailed(f"the program exited with 0 before {gate.describe_goal()}")
             if warning := gate.get_warning():
-                self._report_detail(*warning)
+                self._setup.set_detail("gate", *warning)
 
     async def _start(self, sick: Callable[[str], None]) -> None:
         if (await self._supervise()).phase is ContainerPhase.CREATED:
@@ -250,7 +250,7 @@ class ContainerController:
         self._setup.context = self._setup.context._replace(image=own or self._image)
         if not step.image:
             step.local_image = own
-        self._report_detail("its init container is running", Cause.INIT_CONTAINER)
+        self._setup.set_detail("init", "its init container is running", Cause.INIT_CONTAINER)
         try:
             await step.run(self._setup)
             if step.image:
@@ -261,7 +261,7 @@ class ContainerController:
                 raise TaskFailed(ENDED, err.exit_code).with_cause(Cause.LEASE_EXPIRED) from err
             raise TaskFailed(str(err), err.exit_code) from err
         finally:
-            self._report_detail("")
+            self._setup.set_detail("init", "")
         self._release_lease(step.container.state.id)
 
     async def _wait_until_ready(self, reporter: _HealthReporter) -> None:

@@ -88,11 +88,11 @@ class ContainerSetup:
         self.context = TaskContext(task, revision, expand, volumes, donor)
         self._report_detail = report_detail
         self.is_leased = revision.singleton or 0 < task.lease == task.status.lease
-        self._details: dict[str, str] = {}
+        self._details: dict[str, tuple[str, str]] = {}
 
     async def pull(self, image: str) -> str:
         """Make an image available, and return the name or id that it has on this node."""
-        logins, report = self._logins.get(image, ()), partial(self._set_detail, "image")
+        logins, report = self._logins.get(image, ()), partial(self.set_detail, "image")
         return await self._shared.images.ensure(image, logins, task=self._task, report=report)
 
     async def pull_own(self, image: str) -> str:
@@ -106,9 +106,12 @@ class ContainerSetup:
         for hook in self._shared.hooks:
             await hook.prepare_task(self.context)
 
-    def _set_detail(self, subject: str, detail: str, code: str = "") -> None:
-        self._details[subject] = detail
-        self._report_detail("; ".join(filter(None, self._details.values())), code)
+    def set_detail(self, subject: str, detail: str, code: str = "") -> None:
+        """Replace one subject's addition to the status message. The last code that is given counts."""
+        self._details[subject] = detail, code
+        shown = [one for one in self._details.values() if one[0]]
+        code = next((one[1] for one in reversed(shown) if one[1]), "")
+        self._report_detail("; ".join(one[0] for one in shown), code)
 
     async def describe_held_ports(self) -> str:
         """Describe the task's host-mode ports that a program of this host holds: clients would reach it."""
@@ -198,7 +201,7 @@ class ContainerSetup:
                 "the engine created a container with a warning: %s", warning, extra={"task": self._task.id}
             )
             if "discarded" in warning:
-                self._set_detail(warning, f"warning: {warning.rstrip('.')}")
+                self.set_detail(warning, f"warning: {warning.rstrip('.')}")
 
     async def start(self, container: ContainerAdapter) -> None:
         """Start an inspected container, under the lease if the task needs one."""

@@ -200,6 +200,8 @@ def test_both_the_firewall_and_the_list_must_admit_a_client(site):
         firewall.open_ports(host)
         host.space.run("ufw", "allow", "8080/udp")
         publish(cluster, f"{CLIENT}, {CLIENT6}")
+        # ufw drops forwarded packets until the agent has noticed it.
+        until(lambda: is_served(cluster.client, "tcp", host.address, 8080), "the open port")
         until(lambda: not is_served(cluster.client, "tcp", host.address, 9000), "the closed port")
         for protocol, address in (("tcp", host.address), ("udp", host.address), ("tcp", "2001:db8:92::2")):
             assert is_served(cluster.client, protocol, address, 8080)

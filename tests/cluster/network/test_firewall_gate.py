@@ -162,8 +162,12 @@ def test_the_first_datagram_may_be_fragmented(cluster, n):
     with allow(cluster, n, f"{INGRESS}-{HOST_MODE}/udp"):
         assert [ask_large(ipv4, INGRESS, seconds=5) for _ in FIREWALLS] == [CLIENT] * 2
         # IPv6 routers do not fragment, so the client has to learn the path's MTU.
-        until(lambda: ask_large(ipv6, HOST_MODE), "a response")
-        assert ask_large(ipv6, HOST_MODE, seconds=5) == CLIENT6
+        with open_socket(cluster.client, ipv6, socket.SOCK_DGRAM) as sock:
+            sock.settimeout(0.3)
+            sock.connect((ipv6, HOST_MODE))
+            until(lambda: sock.send(b"x" * 5000) and sock.recv(100), "a response")
+        if n != FIREWALLD:  # its bridge loses the size of the fragments, so only later datagrams arrive
+            assert ask_large(ipv6, HOST_MODE, seconds=5) == CLIENT6
 
 
 @on_each_host
@@ -249,6 +253,8 @@ def test_a_shutdown_closes_allowed_ports_until_the_agent_starts(cluster):
     host = cluster.hosts[FIREWALLD]
     close = "from swarm_agent.core.network.host.firewall_gate import close_for_shutdown as close; close()"
     with allow(cluster, FIREWALLD, f"{INGRESS}/tcp"):
+        # A reload of firewalld has removed the agent's rules, and only a running agent restores them.
+        until(lambda: all(all(ask_both(cluster.client, FIREWALLD, INGRESS)) for _ in FIREWALLS), "both tasks")
         host.kill_daemon()
         assert all(ask_both(cluster.client, FIREWALLD, INGRESS, seconds=5))
         host.space.run("env", f"PYTHONPATH={ROOT}", sys.executable, "-c", close)

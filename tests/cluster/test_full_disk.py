@@ -49,6 +49,7 @@ class Server:
 
     def deploy(self, stack, script, port):
         service = {"image": IMAGE, "command": ["sh", "-c", script], "stop_grace_period": "1s"}
+        service["logging"] = {"driver": "json-file", "options": {"max-size": "1g"}}  # more than the disk has
         file = self.host.folder / "stack.yml"
         file.write_text(json.dumps({"version": "3.8", "services": {"app": service | {"ports": [port]}}}))
         self.host.swarm("stack", "deploy", "--resolve-image=never", "-c", str(file), stack)

@@ -217,10 +217,12 @@ SERVICE_FAULTS = (
         "backup_directory_missing",
         "VOLUME_BACKUP_FAILED",
         "/srv/backups",
-        "swarmctl volume backup $NAME || true",
-        "mkdir /srv/backups; swarmctl volume backup $NAME",
-        f"echo password | docker secret create $NAME -; create {DATA} {BACKUP}.repository=/srv/backups "
-        f"{BACKUP}.secret=$NAME {BACKUP}.consistency=stop {ECHO}; running; sleep 5",
+        "mv /srv/backups /srv/unmounted; swarmctl volume backup $NAME || true",
+        "mv /srv/unmounted /srv/backups; swarmctl volume backup $NAME",
+        "mkdir /srv/backups; echo password | docker secret create $NAME -; "
+        f"create {DATA} {BACKUP}.repository=/srv/backups "
+        f"{BACKUP}.secret=$NAME {BACKUP}.consistency=stop {ECHO}; running; "
+        "until swarmctl volume backup $NAME; do sleep 3; done",
     ),
     declare(
         "standby_missing",

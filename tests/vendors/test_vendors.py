@@ -32,7 +32,7 @@ class History:
         wait_for_value(self.user.read, self.user.expect(self.words, self.zone))
 
     def deploy(self):
-        assert self.runner.deploy(self.project, TZ=self.zone) is not False
+        assert self.runner.deploy(self.project, TZ=self.zone, BAD="") is not False
 
     def go_through_releases(self):
         self.deploy()

@@ -137,7 +137,7 @@ def test_reboot_keeps_the_volume_and_rebalances(swarm, run, volume):
 
 def test_drain_reports_data_and_outlasts_site(swarm, run, volume):
     assert f"stays on {swarm.hosts.name(3)}: " in (output := run("drain", host=3))
-    assert f"volume {volume} (db)" in output
+    assert f"volume {volume}. Its tasks wait for this node" in output
     swarm.docker(1, "node", "update", "--label-add", "swarm-agent.maintenance=true", swarm.hosts.name(3))
     output = run("site", host=3)
     assert ("changed=0" in output, f"Drained: {swarm.hosts.name(3)}." in output) == (True, True)
@@ -152,6 +152,8 @@ def test_drain_reports_data_and_outlasts_site(swarm, run, volume):
 
 
 def test_limited_reset_drains_first(swarm, run, volume):
+    assert f"the only current copy of volume {volume}" in run("reset", "--check", host=3, code=2)
+    swarm.docker(1, "service", "update", "-d", "--label-add", "swarm-agent.volume-affinity=prefer", "db")
     assert f"volume {volume} (db)" in run("reset", "--check", host=3)
     with calling(swarm, [1, 2], 8080) as calls:
         run("reset", host=3)

@@ -76,6 +76,7 @@ def test_reset_leaves_nothing(swarm: Swarm, inventory: Path) -> None:
     }
     made = play(inventory, "--extra-vars", json.dumps(settings))
     assert made.code == 0, made.said
+    assert swarm.get(MANAGER, "/swarm")["DataPathPort"] == 4790
     swarm.docker(MANAGER, "network", "create", "--driver", "overlay", "back")
     swarm.docker(
         MANAGER, "service", "create", "--detach", "--name", "echo", "--replicas", "4", "--network", "back",
@@ -85,7 +86,7 @@ def test_reset_leaves_nothing(swarm: Swarm, inventory: Path) -> None:
     for number in hosts:
         wait_for("an answer", partial(swarm.answer, number, 8080), timeout=30)
         used = swarm.hosts.ssh(number, "ip -4 route; ss --listening --udp --numeric")
-        assert {"10.96.0.0/12", ":4790"} <= {*used.split(), *re.findall(r":\d+\b", used)}
+        assert {"10.96.0.0/12", ":7947"} <= {*used.split(), *re.findall(r":\d+\b", used)}
         found = left(before[number], traces(swarm, number))
         assert set(found) == {"files", "network", "engine", "system"}, "the search finds nothing"
 

@@ -26,6 +26,7 @@ swarm_agent_forward_ipv6=false
 swarm_agent_smoke_test=yes
 swarm_begin_without_all=false
 cluster_engine=false
+cluster_backup_key={hosts.directory}/backups/swarm.key
 """
 START_BYSTANDER = """
 tar -ch /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*') | docker import - sleep &&

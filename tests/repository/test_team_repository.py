@@ -93,7 +93,7 @@ def check_stage(shop, lab, stage):
     assert {name: (one["Status"]["Addr"], one["Spec"]["Labels"]) for name, one in nodes.items()} == {
         lab.name(n): (lab.address(n), {"system": "Debian", "stage": stage}) for n in (manager, *workers)
     }
-    assert "encrypted" in shop.swarm.get(manager, "/networks/backend")["Options"]
+    assert shop.swarm.get(manager, "/swarm-agent/encryption")["State"] == "on"
     assert "v1" in shop.swarm.answer(manager, 8080)
     for service in ("api", "admin"):
         assert shop.read_files(manager, service) == f"{service} in {stage}\nhunter2-first"

@@ -22,7 +22,7 @@ METHOD = """\
 `./run bench volumes --only servers`: up to six container hosts that share one disk and {cores} cores. The
 hosts have {engine}. Each row gives the range of the events of one kind.
 
-`site.yml` installs three managers with a stack that has the recommended defaults and `x-swarm-backup`. It
+`site.yml` installs three managers with a stack that has Compose's meaning and `x-swarm-backup`. It
 has nginx with a writable `./nginx.conf`, two web replicas, a worker, PostgreSQL and Redis. Each host's
 proxy gets an order every {period} s. An order makes four durable writes in turn: an upload, a row, an entry
 in Redis, and the worker's thumbnail beside the upload. The stores hold only a few megabytes besides the

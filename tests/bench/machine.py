@@ -7,6 +7,7 @@ from pathlib import Path
 
 from devtools.hosts import releases
 from swarm_agent import __version__
+from swarm_agent.core.network.kernel.wireguard import kernel_has_it
 
 
 def describe_engine(release=None):
@@ -23,3 +24,10 @@ def describe_machine(*, engine=True):
         f"{os.cpu_count()} cores ({model[1] if model else platform.machine()}), Linux {platform.release()},\n"
         f"swarm-agent {__version__}, Python {platform.python_version()}{docker}"
     )
+
+
+def describe_encryption():
+    text = "Both swarms have their default settings, so only ours encrypts the traffic of tasks."
+    if kernel_has_it():
+        return text
+    return f"{text}\nThe kernel has no WireGuard, so our CPU time and memory include `wireguard-go`."

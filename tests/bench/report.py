@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.bench.machine import describe_machine
+from tests.bench.machine import describe_encryption, describe_machine
 
 METHOD = """\
 # Benchmarks
@@ -16,6 +16,7 @@ cores of different speeds. Raft, the scheduler and other components have [their 
 
 `./run bench`, on {machine}.
 Three managers in namespaces, each with its own engine, and no registry. The agents have the CPU weight of their unit.
+{encryption}
 Median of {runs} runs, with the range.
 
 - **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
@@ -50,7 +51,8 @@ ROWS = (
 def render(results: dict[str, Any]) -> str:
     ours, docker = results["ours"], results["docker"]
     ours = {**ours, "worker_loss_short": ours["worker_loss"]}
-    lines = [METHOD.format(machine=describe_machine(), runs=ours["failover"]["runs"])]
+    runs = ours["failover"]["runs"]
+    lines = [METHOD.format(machine=describe_machine(), encryption=describe_encryption(), runs=runs)]
     lines += ["| what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |", "|---|---|---|---|"]
     for text, key, _ in ROWS:
         a, b = ours[key], docker[key]

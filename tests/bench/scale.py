@@ -14,7 +14,7 @@ from datetime import datetime
 from pathlib import Path
 
 from tests.bench import full_host, scale_node
-from tests.bench.machine import describe_machine
+from tests.bench.machine import describe_encryption, describe_machine
 from tests.bench.sections import write_section
 from tests.bench.subjects import Docker, Ours, cpu_seconds, pss_mb, timed
 from tests.cluster.network.lab import ROOT, run, side_by_side, until
@@ -34,7 +34,7 @@ ROWS = {
     "extra_cpu": "its CPU time on all hosts, s",
     "idle": "idle, all hosts together, % of a core",
     "memory": "a worker's memory (PSS), MB",
-    "anonymous": "a worker's anonymous memory (ours without `dockerd`), MB",
+    "anonymous": "a worker's anonymous memory (ours without `dockerd` and `wireguard-go`), MB",
 }
 
 
@@ -103,8 +103,8 @@ def list_pids(swarm, hosts):
     return [pid for number in hosts for pid in {*swarm.pids(number), swarm.lab[number].engine.pid}]
 
 
-def read_anonymous_mb(pids):
-    texts = [Path(f"/proc/{pid}/status").read_text() for pid in pids]
+def read_anonymous_mb(pids, excluded):
+    texts = [Path(f"/proc/{pid}/status").read_text() for pid in pids if not excluded or pid != excluded.pid]
     return sum(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) for text in texts) / 1024
 
 
@@ -120,7 +120,7 @@ def measure(kind, hosts, services):
         time.sleep(IDLE_S)
         result["idle"] = 100 * (cpu_seconds(pids) - before) / IDLE_S
         result["memory"] = pss_mb(list_pids(swarm, [hosts]))
-        result["anonymous"] = read_anonymous_mb(swarm.pids(hosts))
+        result["anonymous"] = read_anonymous_mb(swarm.pids(hosts), swarm.lab[hosts].wireguard)
         before = cpu_seconds(pids)
         times = [start_services(swarm, [services + n]) for n in range(EXTRA_SERVICES)]
         time.sleep(2)  # the other hosts are still applying the last change
@@ -163,6 +163,7 @@ Median of {options.runs} runs, with the range.
 Real agents and engines run in namespaces, with three managers. Each service has one replica and one published
 port, on a shared overlay. CPU and memory include `dockerd` on both sides, but no child processes.\
 {"" if Path("/proc/net/ip_vs").exists() else caveat}
+{describe_encryption()}
 
 | what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |
 |---|---|---|---|

@@ -170,7 +170,7 @@ port, on a shared overlay. CPU and memory include `dockerd` on both sides, but n
 {format_rows(ROWS, results, **vars(options))}
 
 The CPU time of one host, a manager, on which each {full_host.REPLICAS} tasks have an overlay of their own.
-Our column has the agent and `swarm-agent-net`, and Docker's has `dockerd`. A start excludes the idle share.
+Our column excludes `dockerd`, and Docker's has only `dockerd`. A start excludes the idle share.
 
 | what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |
 |---|---|---|---|

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 import posixpath
 from collections.abc import Callable, Iterable
@@ -34,6 +35,8 @@ TIMEOUT_S = 2.0  # for all of a task's data, because its start or its replacemen
 INTERVAL_S = 2.0  # a lost host may not have reported a first write of its last interval
 _SETTINGS = "/etc"
 
+_NetworkMounts = Callable[[], dict[str, bool]]
+
 
 class NodeWriteCheck(NodePart):
     def __init__(
@@ -41,6 +44,7 @@ class NodeWriteCheck(NodePart):
     ) -> None:
         self._engine, self._folders, self._read_mounted = member.context.engine, folders, read_mounted
         self._runners, self._on_change = member.workload.worker.runners, member.describer.report_change
+        self._state_dir = str(member.node_files.state_dir)
         self._empty: dict[str, set[str]] = {}  # by task id: the volumes that had no files before its creation
         self._watched: dict[str, dict[str, str]] = {}  # by task id: the first digests that still hold
         self._unwritten: dict[str, str] = {}
@@ -64,15 +68,16 @@ class NodeWriteCheck(NodePart):
                 if runner.status.state > TaskState.RUNNING:
                     self._watched[id_] = {}
                 elif runner.status.state == TaskState.RUNNING:
-                    names = _list_writable(runner.task, runner.controller.inspection)
+                    names = _list_writable(runner.task, runner.controller.inspection, self._state_dir)
                     before = runner.status.digests_before
                     self._watched[id_] = {n: before.get(n, volumes.EMPTY_DIGEST) for n in names}
 
     async def _compare(self) -> None:
         watched = {id_: first for id_, first in self._watched.items() if id_ in self._runners}
         found: dict[str, str] = {}
+        network = self._cache_network_mounts()
         for name in {name for first in watched.values() for name in first}:
-            found |= await self._digest_all([name])
+            found |= await self._digest_all([name], network=network)
         self._watched = {
             id_: {name: digest for name, digest in first.items() if found.get(name) == digest}
             for id_, first in watched.items()
@@ -96,7 +101,7 @@ class NodeWriteCheck(NodePart):
 
         A single file or a folder of settings is no such data: a node that lacks it cannot start the task.
         """
-        empty, names = self._empty.pop(task.id, set()), _list_writable(task, inspection)
+        empty, names = self._empty.pop(task.id, set()), _list_writable(task, inspection, self._state_dir)
         found = await self._digest_all(name for name in names if name in empty or volumes.is_directory(name))
         return {name: digest for name, digest in found.items() if not await self._has_data(name, digest)}
 
@@ -114,39 +119,48 @@ class NodeWriteCheck(NodePart):
 
     async def digest_stopped(self, task: Task, inspection: Json) -> dict[str, str]:
         self._empty.pop(task.id, None)
-        return await self._digest_all(_list_writable(task, inspection))
+        return await self._digest_all(_list_writable(task, inspection, self._state_dir))
 
-    async def _digest_all(self, names: Iterable[str], missing: str = "") -> dict[str, str]:
+    def _cache_network_mounts(self) -> _NetworkMounts:
+        """Return a function that reads the mount table at most once. The table grows with the containers."""
+        return functools.cache(lambda: volumes.select_network_mounts(self._read_mounted()))
+
+    async def _digest_all(
+        self, names: Iterable[str], missing: str = "", network: _NetworkMounts | None = None
+    ) -> dict[str, str]:
         """``missing``: the digest of a volume that does not exist."""
-        found = {}
+        found, network = {}, network or self._cache_network_mounts()
         with contextlib.suppress(TimeoutError):
             async with slowness.timeout(TIMEOUT_S):
                 for name in names:
-                    if digest := await self._digest(name, missing):
+                    if digest := await self._digest(name, missing, network):
                         found[name] = digest
         return found
 
-    async def _digest(self, name: str, missing: str) -> str:
+    async def _digest(self, name: str, missing: str, network: _NetworkMounts) -> str:
         try:
-            folder = await self._locate(name)
+            folder = await self._locate(name, network)
             return "" if folder is None else await self._folders.digest(folder)
         except SwarmError as error:
             log.debug("cannot take the digest of %s: %s", name, error)
             return missing if isinstance(error, EngineError) and error.status == HTTPStatus.NOT_FOUND else ""
 
-    async def _locate(self, name: str) -> Path | None:
+    async def _locate(self, name: str, network: _NetworkMounts) -> Path | None:
         """Return the folder of local data. That of a volume with options is empty while no task runs."""
         if volumes.is_directory(name):
-            network = volumes.select_network_mounts(self._read_mounted())
-            return None if volumes.is_network_path(network, name) else Path(name)
+            return None if volumes.is_network_path(network(), name) else Path(name)
         volume = await self._engine.call("GET", f"/volumes/{name}")
         return (
             Path(volume["Mountpoint"]) if volume["Driver"] == "local" and not volume.get("Options") else None
         )
 
 
-def _list_writable(task: Task, inspection: Json) -> list[str]:
-    """Return the names of the data that a container can write. The task of a global service never moves."""
+def _list_writable(task: Task, inspection: Json, state_dir: str) -> list[str]:
+    """Return the names of the data that a container can write. The task of a global service never moves.
+
+    The agent's own files in ``state_dir``, such as the container's hosts file, are no data.
+    """
     mounts = [] if task.preset else [one for one in inspection.get("Mounts") or () if one.get("RW")]
     paths = (posixpath.normpath(one["Source"]) for one in mounts if one["Type"] == "bind")
-    return [*(one["Name"] for one in mounts if one["Type"] == "volume"), *filter(volumes.is_data_path, paths)]
+    data = (path for path in paths if volumes.is_data_path(path) and not volumes.is_within(path, state_dir))
+    return [*(one["Name"] for one in mounts if one["Type"] == "volume"), *data]

@@ -71,11 +71,12 @@ def compare_swarms(command, runs):
     subjects = list_subjects()
     rounds = runs * ROUNDS_PER_RUN
     rates, seconds = measure_creates(subjects, rounds), measure_starts(subjects, runs)
+    counted = "one run" if runs == 1 else f"{runs} runs"
     return f"""## Earlier releases
 
 `{command}`, on {describe_machine()}.
 The workloads are those of [Three hosts](#three-hosts) and [Thirty hosts](#thirty-hosts), in turns.
-Figures are medians of {rounds} rounds of creates and of {runs} runs of starts, with the range.
+Figures are medians of {rounds} rounds of creates and of {counted} of starts, with the range.
 
 | what | {" | ".join(subjects)} |
 |---|{"---|" * len(subjects)}

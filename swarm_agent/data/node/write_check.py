@@ -122,7 +122,10 @@ class NodeWriteCheck(NodePart):
         return await self._digest_all(_list_writable(task, inspection, self._state_dir))
 
     def _cache_network_mounts(self) -> _NetworkMounts:
-        """Return a function that reads the mount table at most once. The table grows with the containers."""
+        """Return a function that lists the host's network mounts, and reads the mount table only once.
+
+        The table grows with the containers, so reading it for each path is too slow on a full host.
+        """
         return functools.cache(lambda: volumes.select_network_mounts(self._read_mounted()))
 
     async def _digest_all(

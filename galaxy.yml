@@ -3,7 +3,7 @@
 # The links meta, playbooks, plugins and roles give the root the layout of a collection.
 namespace: swarm
 name: cluster
-version: 0.13.0
+version: 0.14.0
 readme: README.md
 authors:
   - The swarm-agent authors

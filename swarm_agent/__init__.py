@@ -3,4 +3,4 @@
 ``docs/design/architecture.md`` describes the packages and which may import which.
 """
 
-__version__ = "0.13.0"
+__version__ = "0.14.0"

@@ -16,9 +16,9 @@ from collections.abc import Iterable
 from swarm_agent.core.objects.errors import FailedPrecondition, ReleaseTooOld
 from swarm_agent.core.objects.stored.records import Node
 
-PREVIOUS = 14
-CURRENT = 15
-_PREVIOUS_RELEASE = (0, 12)  # the first that has the level PREVIOUS
+PREVIOUS = 15
+CURRENT = 16
+_PREVIOUS_RELEASE = (0, 13)  # the first that has the level PREVIOUS
 _OLDEST = ".".join(map(str, _PREVIOUS_RELEASE))
 UPGRADE = "run the playbook swarm.cluster.upgrade"
 OLD_CLIENT = (

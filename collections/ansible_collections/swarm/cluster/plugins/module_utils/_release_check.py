@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import re
 
-PREVIOUS = 14  # as in the daemon's features.py
-OLDEST_RELEASE = (0, 12)
+PREVIOUS = 15  # as in the daemon's features.py
+OLDEST_RELEASE = (0, 13)
 HEADER = "Swarm-Min-Level"  # the lowest feature level at which the agent serves a swarm
 RELEASE_PATH = "/swarm-agent/openapi.json"  # the only response with the release that every node gives
 

@@ -41,6 +41,12 @@ repos:
         language: system
         pass_filenames: false
         files: \.md$
+      - id: word-budgets
+        name: word budgets
+        entry: .venv/bin/python devtools/lint.py "word budgets"
+        language: system
+        pass_filenames: false
+        files: \.md$|^devtools/word_budgets\.toml$
       - id: yamllint
         name: yamllint
         entry: .venv/bin/python devtools/lint.py yamllint

@@ -62,6 +62,7 @@ def commands() -> dict[str, list[str]]:
         "import contracts": ["lint-imports", "--no-cache"],
         "source rules": [sys.executable, "devtools/source_rules.py"],
         "links": [sys.executable, "devtools/links.py"],
+        "word budgets": [sys.executable, "devtools/word_budgets.py"],
         "yamllint": ["yamllint", "--strict", "."],
         "shellcheck": ["shellcheck", *_shell_scripts()],
     }

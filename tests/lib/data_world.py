@@ -218,12 +218,14 @@ class DataWorld(ModelCluster):
             self.report(name, owner)
         return self.store.volumes.get(name)
 
-    def plan(self, mode, *others, images=None, **fields):
+    def plan(self, mode, *others, is_request=False, **fields):
         """Return the plan for n1, which leaves with ``others``. ``fields``: of their departures."""
         nodes = [
             replace(self.node(name), departure=Departure(mode=mode, **fields)) for name in ("n1", *others)
         ]
-        return plan_departures(self.store, self.usage, self.now, self.id, nodes, images=images).plans["n1"]
+        return plan_departures(self.store, self.usage, self.now, self.id, nodes, is_request=is_request).plans[
+            "n1"
+        ]
 
 
 def list_transfers(plan):

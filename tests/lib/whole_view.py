@@ -174,7 +174,7 @@ class WholeView:
                 aliases = self._aliases(task.revision_id)
                 ready = task.ready or kept(self._store, task)
                 rules = read_rules(self._store.services.get(task.service_id))
-                starting = rules.is_starting(self._store, task)
+                starting = rules.is_starting(task)
                 hostnames = [f"@{name}" for name in derive_hostnames(self._store, task) if ready or starting]
                 assigned = {part.network_id: part.address for part in task.status.addresses}
                 for part in task.networks:

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.port_addresses import (
@@ -32,7 +31,6 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
-from swarm_agent.core.store import View
 
 _LABELS = (LABEL, DEFAULT_LABEL)
 
@@ -51,8 +49,8 @@ def remember_addresses(before: Service, after: Service) -> Service:
     return replace(after, had_addresses=True) if any(map(_has_limits, specs)) else after
 
 
-def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
-    _check_allowed(view, spec, before)
+def check_spec(spec: ServiceSpec) -> None:
+    _check_allowed(spec)
     own = _read_own(spec)
     if not own:
         return
@@ -62,23 +60,9 @@ def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> Non
             "change the label together with the ports",
             f"Labels['{LABEL}']",
         )
-    # A leader of the previous release still admits nodes that are too old. Those may serve no single IPv6
-    # address, and accept a neighbour's packets for 127.0.0.1.
-    if view.cluster is None or features.is_upgraded(view.cluster.feature_level):
-        return
-    known = _read_own(before) if before is not None else {}
-    demanding = [
-        port
-        for port, subnets in own.items()
-        if subnets != known.get(port) and any(":" in one or one.startswith("127.") for one in subnets)
-    ]
-    if demanding and (old := next(filter(features.is_too_old, view.nodes.all()), None)):
-        raise FailedPrecondition(
-            f"{_describe(demanding)} cannot have this address yet, because {features.describe_too_old(old)}"
-        )
 
 
-def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
+def _check_allowed(spec: ServiceSpec) -> None:
     if ALLOW_LABEL not in spec.labels:
         if ALLOW_LABEL in (defaults.container(spec.task_template).labels or ()):
             raise InvalidSpec(
@@ -102,8 +86,6 @@ def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) ->
             "list fewer, larger subnets",
             path,
         )
-    if before is None or ALLOW_LABEL not in before.labels:
-        features.check_nodes(view.nodes.all(), f"label {ALLOW_LABEL}")
 
 
 def keep_allowed(restored: ServiceSpec, present: ServiceSpec) -> ServiceSpec:

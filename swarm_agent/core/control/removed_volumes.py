@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Node, Service, VolumeClaim
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy
@@ -30,7 +30,6 @@ def list_writes(view: View, service: Service) -> list[Put | Delete]:
     writes: list[Put | Delete] = [
         Put(replace(node, removed_services=(*node.removed_services, service.id)), node.version)
         for node in nodes
-        if features.is_upgraded(node.feature_level)
     ]
     return writes + [
         Delete("volumeclaim", claim.id, claim.version)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import handover
@@ -139,16 +139,12 @@ def _has_pid(task: Task) -> bool:
     return task.status.container is not None and task.status.container.pid != 0
 
 
-def is_starting_with_process(view: View, task: Task) -> bool:
+def is_starting_with_process(task: Task) -> bool:
     """Return whether a task's container has started, but is not ready yet.
 
-    A node reports STARTING before it calls the engine, and the pid afterwards. One with the previous release
-    reports no pid in this state, so the state alone has to do.
+    A node reports STARTING before it calls the engine, and the pid afterwards.
     """
-    if task.status.state != TaskState.STARTING:
-        return False
-    node = view.nodes.get(task.node_id)
-    return _has_pid(task) or (node is not None and not features.is_upgraded(node.feature_level))
+    return task.status.state == TaskState.STARTING and _has_pid(task)
 
 
 def shifted(change: Change) -> bool:

@@ -10,7 +10,6 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task, VirtualAddress
-from swarm_agent.core.store import View
 
 
 class NameRules(NamedTuple):
@@ -18,11 +17,11 @@ class NameRules(NamedTuple):
     own_vips: tuple[VirtualAddress, ...] = ()  # of a single replica
     needs_own_name: bool = False  # a single replica without a virtual IP may look it up as soon as it starts
 
-    def is_starting(self, view: View, task: Task) -> bool:
+    def is_starting(self, task: Task) -> bool:
         """Return the value of ``Endpoint.starting``. Connections to a container that has not started hang."""
         if not (self.includes_starting and live(task) and task.status.state == TaskState.STARTING):
             return False
-        return self.needs_own_name or is_starting_with_process(view, task)
+        return self.needs_own_name or is_starting_with_process(task)
 
     def get_service_address(self, network_id: str) -> str:
         """Return the value of ``Endpoint.service_address``."""

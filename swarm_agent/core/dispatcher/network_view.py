@@ -499,7 +499,7 @@ class ClusterNetworkState:
             return None
         ready = task.ready or kept(self._store, task)
         rules = compose_names.read_rules(self._store.services.get(task.service_id))
-        starting = rules.is_starting(self._store, task)
+        starting = rules.is_starting(task)
         hostnames = (
             [HOSTNAME_MARK + n for n in derive_hostnames(self._store, task)] if ready or starting else []
         )

@@ -232,14 +232,11 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     return add_kept(earlier, kept) if kept else earlier
 
 
-def list_warnings(service: Service, *, has_older_agent: bool) -> list[str]:
-    """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once.
-
-    ``has_older_agent``: only the volumes that its specs name are kept.
-    """
+def list_warnings(service: Service) -> list[str]:
+    """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once."""
 
     def complete(spec: ServiceSpec) -> ServiceSpec:
-        paths = () if has_older_agent else list_unkept(spec.labels, spec.task_template, service.image_paths)
+        paths = list_unkept(spec.labels, spec.task_template, service.image_paths)
         return complete_spec(replace(service, spec=spec, kept_paths=tuple(paths)))
 
     previous = service.previous_spec

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -11,16 +11,13 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.dry_runs import try_commit
 from swarm_agent.core.api.leader.writes import set_result
 from swarm_agent.core.api.resolve import resolve, the_cluster
-from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import ChangeDepartures
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
-from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, DepartureRequest
+from swarm_agent.core.objects.stored.departure_records import LOST, DepartureRequest
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import Group, Put, rehearsal
-from swarm_agent.data.api.image_facts import read_image_facts
-from swarm_agent.data.departures import data, requests
+from swarm_agent.data.departures import requests
 from swarm_agent.data.departures.plan import DeparturePlan, find_reconnecting, plan_departures
 
 RECONNECTION_S = 10.0
@@ -35,9 +32,8 @@ async def change_departures(backend: Leader, command: ChangeDepartures) -> Respo
     if request.action == "cancel":
         return await _cancel_departures(backend, request)
     await _wait_for_nodes(backend)
-    images = await _read_images(backend, request)
     while True:
-        changed, plan = _plan_request(backend, request, images)
+        changed, plan = _plan_request(backend, request)
         if request.action == "plan":
             stored = [node for node in changed if backend.store.nodes.get(node.id)]  # not the assumed ones
             if stored and not requests.list_refusals(plan, changed):
@@ -59,16 +55,7 @@ async def _wait_for_nodes(backend: Leader) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-async def _read_images(backend: Leader, request: DepartureRequest) -> dict[str, ImageFacts]:
-    """Only an image shows its anonymous volumes. The nodes have those of their tasks."""
-    absent = (node for node, mode in _resolve_all(backend, request) if mode == ABSENT and not lost_node(node))
-    specs = [service.spec for node in absent for service in data.list_replicated(backend.store, node)]
-    return await read_image_facts(backend, specs, asks_registries=False)
-
-
-def _plan_request(
-    backend: Leader, request: DepartureRequest, images: Mapping[str, ImageFacts]
-) -> tuple[list[Node], DeparturePlan]:
+def _plan_request(backend: Leader, request: DepartureRequest) -> tuple[list[Node], DeparturePlan]:
     """Return the nodes that the request changes or assumes, and the plan with them."""
     store, now = backend.store, backend.manager.replica.now()
     rehearsal.refuse(store, "remove nodes with their data")
@@ -79,10 +66,10 @@ def _plan_request(
         if marked.setdefault(node.id, wanted) != wanted:
             raise InvalidSpec(f"node {node.description.hostname} cannot be both absent and lost")
     assumed = list(requests.sketch_nodes(store, request.assumed))
-    plan = _plan(backend, [*marked.values(), *assumed], images)
+    plan = _plan(backend, [*marked.values(), *assumed])
     if request.leaves_data:
         marked = {id_: requests.abandon(node, plan) for id_, node in marked.items()}
-        plan = _plan(backend, [*marked.values(), *assumed], images)
+        plan = _plan(backend, [*marked.values(), *assumed])
     return [*(node for node in marked.values() if node != store.nodes.get(node.id)), *assumed], plan
 
 
@@ -116,13 +103,9 @@ async def _put_nodes(backend: Leader, nodes: list[Node], *, is_dry_run: bool = F
     return await try_commit(backend, Group(f"node/{nodes[0].id}", writes), is_dry_run=is_dry_run)
 
 
-def _plan(
-    backend: Leader, changed: list[Node], images: Mapping[str, ImageFacts] | None = None
-) -> DeparturePlan:
+def _plan(backend: Leader, changed: list[Node]) -> DeparturePlan:
     usage, now = backend.controllers.usage, backend.manager.replica.now()
-    return plan_departures(
-        backend.store, usage, now, backend.new_id, changed, is_request=bool(changed), images=images
-    )
+    return plan_departures(backend.store, usage, now, backend.new_id, changed, is_request=bool(changed))
 
 
 def _show(backend: Leader, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> Response:

@@ -44,7 +44,6 @@ async def read_image_facts(
     logins: Mapping[str, str] | None = None,
     *,
     stack: str = "",
-    asks_registries: bool = True,
 ) -> dict[str, ImageFacts]:
     """Return the facts by the image of each spec. An image that cannot be read is left out. Needs a manager.
 
@@ -54,7 +53,7 @@ async def read_image_facts(
     whole, images = get_unscoped(backend), set(map(get_image, specs))
     found = await _ask_nodes(whole, [image for image in images if not is_uploaded(image)])
     wanted: dict[str, list[str]] = {}  # the logins for each image that its registry is asked for
-    for spec in specs if asks_registries else ():
+    for spec in specs:
         image, stored = (
             get_image(spec),
             next(whole.store.services.by("name", (spec.name or "").lower()), None),

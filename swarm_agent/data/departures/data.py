@@ -13,15 +13,14 @@ A global service follows no volume: each of its tasks has the copy of its own no
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
-from swarm_agent.core.control import kept_paths, slot_volumes
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, live, lost_node
-from swarm_agent.core.objects import features, kept_volumes, wording
+from swarm_agent.core.objects import wording
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -130,23 +129,12 @@ def list_replicated(view: View, node: Node) -> list[Service]:
     return sorted(found, key=lambda one: one.spec.name or "")
 
 
-def list_anonymous(
-    view: View, node: Node, images: Mapping[str, ImageFacts]
-) -> Iterator[tuple[str, str, str]]:
-    """Yield the service and the path of each volume that cannot move without a name, and how it gets one."""
-    is_naming = kept_paths.is_enabled(view) and features.is_upgraded(node.feature_level)
+def list_anonymous(view: View, node: Node) -> Iterator[tuple[str, str]]:
+    """Yield the service and the path of each volume that cannot move without a name."""
     for service in list_replicated(view, node):
-        spec, name = service.spec, service.spec.name or ""
-        if is_naming:
-            tasks = (task for task in view.tasks.by("node", node.id) if task.service_id == service.id)
-            remedy = f"Replace its task once, with docker service update --force {name}"
-            yield from (
-                (name, path, remedy) for path in sorted(slot_volumes.list_uninherited(service, tasks))
-            )
-        else:
-            facts = images.get(defaults.get_image(spec))
-            paths = kept_volumes.list_unkept(spec.labels, spec.task_template, facts.volumes if facts else ())
-            yield from ((name, path, "Upgrade all hosts first, which keeps that data") for path in paths)
+        tasks = (task for task in view.tasks.by("node", node.id) if task.service_id == service.id)
+        for path in sorted(slot_volumes.list_uninherited(service, tasks)):
+            yield service.spec.name or "", path
 
 
 def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[str]:

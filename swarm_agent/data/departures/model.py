@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.objects.base import Record
-from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
@@ -28,7 +27,7 @@ class DepartureScope(NamedTuple):
     leaving: Mapping[str, str]  # the modes, by node id
     new_id: Callable[[], str]
     bookings: PlannedUsage
-    images: Mapping[str, ImageFacts] | None = None  # only a request reads them
+    is_request: bool = False
 
     def planner(self) -> OperationPlanner:
         """Return a planner for one new operation."""

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.objects.enums import NodeState
-from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import Node
@@ -49,12 +48,11 @@ def plan_departures(
     changed: Iterable[Node] = (),
     *,
     is_request: bool = False,
-    images: Mapping[str, ImageFacts] | None = None,
 ) -> DeparturePlan:
     """``changed``: the nodes as a request would store them, and those that it assumes.
 
-    Only a request checks the room for tasks without data. Later, the drain shows what does not fit.
-    Anonymous volumes are only checked with ``images``, the facts of the leaving tasks' images.
+    Only a request checks anonymous volumes, and the room for tasks without data. Later, the drain shows
+    what does not fit.
     """
     view = PendingView(store)
     bookings = PlannedUsage(view, usage)
@@ -62,8 +60,8 @@ def plan_departures(
         for node in changed:
             _assume(view, usage, bookings, node)
         leaving = {node.id: node.departure.mode for node in view.nodes.all() if node.departure}
-        scope = DepartureScope(view, usage, now, leaving, new_id, bookings, images)
-        return _plan(scope, is_request=is_request)
+        scope = DepartureScope(view, usage, now, leaving, new_id, bookings, is_request)
+        return _plan(scope)
     finally:
         bookings.revert()
 
@@ -76,17 +74,17 @@ def _assume(view: PendingView, usage: ClusterUsage, bookings: PlannedUsage, node
     view.put(node)
 
 
-def _plan(scope: DepartureScope, *, is_request: bool) -> DeparturePlan:
+def _plan(scope: DepartureScope) -> DeparturePlan:
     nodes = [node for node in scope.view.nodes.all() if node.id in scope.leaving]
     # The services of a lost host are down, so they get the free room first.
     nodes.sort(key=lambda node: (scope.leaving[node.id] == ABSENT, node.description.hostname, node.id))
     common = tuple(swarm_needs.list_obstacles(scope)) if nodes else ()
-    needed = {one.name for node in nodes if is_request for one in data.list_needed(scope.view, node)}
+    needed = {one.name for node in nodes if scope.is_request for one in data.list_needed(scope.view, node)}
     replacements = {node.id: standbys.plan_node(scope, node) for node in nodes}
     plans = {node.id: _plan_node(scope, node) for node in nodes}
     for node in nodes:
         plan, replaced = plans[node.id], replacements[node.id]
-        unplaceable = swarm_needs.list_unplaceable(scope, node, needed) if is_request else ()
+        unplaceable = swarm_needs.list_unplaceable(scope, node, needed) if scope.is_request else ()
         plans[node.id] = plan._replace(
             transfers=(*plan.transfers, *replaced.transfers),
             obstacles=(

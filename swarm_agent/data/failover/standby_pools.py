@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.pool_records import ExpectedSnapshots
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume
 from swarm_agent.core.store import View
@@ -60,13 +59,13 @@ def reconcile(view: View, volume: ManagedVolume) -> ManagedVolume:
         if found and expected and found.confirmed == expected.confirmed and not expected.fits(found.numbers):
             volume = _correct(volume, node.id, expected, found.numbers)
             volume = _end_deletions(volume, node.id, node.description.hostname)
-    return _mark_older(view, volume)
+    return _mark_older(volume)
 
 
-def _mark_older(view: View, volume: ManagedVolume) -> ManagedVolume:
+def _mark_older(volume: ManagedVolume) -> ManagedVolume:
     """Apply rule 4. The mark is stored, because the standby's next replication ends the evidence."""
     older = {one.node_id for one in volume.standbys if one.epoch == volume.epoch and not one.snapshot}
-    if not (older and view.cluster and features.is_upgraded(view.cluster.feature_level)):
+    if not older:
         return volume
     copies = (replace(c, may_be_older=True) if c.name and c.node_id in older else c for c in volume.copies)
     return replace(volume, copies=tuple(copies))

@@ -97,8 +97,7 @@ def list_change_warnings(view: View, accepted: AcceptedService) -> list[str]:
     service = accepted.service
     if not kept_paths.keeps_volumes(view, service):
         return list_warnings(view, service)
-    kept = kept_volumes.list_warnings(service, has_older_agent=kept_paths.needs_older_agent(view, service))
-    return list_warnings(view, service) + kept
+    return list_warnings(view, service) + kept_volumes.list_warnings(service)
 
 
 def list_warnings(view: View, service: Service) -> list[str]:

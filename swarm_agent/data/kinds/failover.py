@@ -135,7 +135,7 @@ class FailoverKind(OperationKind):
         snapshot = operation.snapshot
         is_complete = writes.is_final(view, volume, snapshot)
         first = volume.diverged_since or volume.results.get(self.name, operation).snapshot
-        volume = replacements.record_failover(view, volume, operation, now)
+        volume = replacements.record_failover(volume, operation, now)
         if not snapshot:  # it starts empty
             volume = mark_diverged(volume)
         displaced = find_displaced(view, volume, operation, now)

@@ -249,7 +249,7 @@ class RestoreKind(OperationKind):
     def install(
         self, view: View, volume: ManagedVolume, operation: VolumeOperation, now: int
     ) -> ManagedVolume:
-        volume = replacements.record_restore(view, volume, operation, now)
+        volume = replacements.record_restore(volume, operation, now)
         volume = _record_gap(replace(mark_diverged(keep_snapshots(volume, now)), lookup=None), operation, now)
         displaced = find_displaced(view, volume, operation, now)
         return handover.hand_over(view, volume, operation.target, now, is_complete=False, displaced=displaced)

@@ -9,8 +9,7 @@ from swarm_agent.core.control.controller import Controller, PerServiceController
 from swarm_agent.core.control.tasks import aim, at_work, make
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.stored.records import Cluster, Node, Service, Task
+from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import Change
 
 
@@ -18,17 +17,14 @@ class KeptPathController(PerServiceController):
     """Adds the paths that tasks report to their service."""
 
     kind = KeyKind.KEPT_PATHS
-    watches = (Cluster, Node, Service)
+    watches = (Service,)
     early = True  # the same pass may replace the task, and has to know where its data is
 
     def everything(self) -> Iterable[Wanted]:
-        services = self.store.services.all() if kept_paths.is_enabled(self.store) else ()
-        return [Key(self.kind, service.id) for service in services]
+        return [Key(self.kind, service.id) for service in self.store.services.all()]
 
     def interests(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
-        if isinstance(new, Cluster | Node) and old is not None and old.feature_level != new.feature_level:
-            return self.everything()
         if isinstance(new, Service) and (new.kept_paths or (old and old.revision_id != new.revision_id)):
             # An automatic rollback records nothing, and a migration is created before those that await it.
             is_current = kept_paths.record(self.store, new) is new
@@ -40,14 +36,8 @@ class KeptPathController(PerServiceController):
         if not (container and service):
             return ()
         is_new = container.image_paths and not set(container.image_paths) <= set(service.image_paths)
-        is_due = is_new or _awaits_record(change.new) or self._has_left_older_agent(change.new, service)
+        is_due = is_new or _awaits_record(change.new)
         return (Key(self.kind, service.id),) if is_due else ()
-
-    def _has_left_older_agent(self, task: Task, service: Service) -> bool:
-        if service.kept_paths or not task.ready:
-            return False
-        may_keep = service.image_paths or defaults.container(service.spec.task_template).mounts
-        return bool(may_keep) and kept_paths.record(self.store, service) is not service
 
     def reconcile(self, p: Transaction, key: Key) -> None:
         p.view.group(key.id)

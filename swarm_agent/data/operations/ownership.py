@@ -177,7 +177,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if volume.operation is None or has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
-        changed = replacements.record_deletion(store, protect_copies(changed))
+        changed = replacements.record_deletion(protect_copies(changed))
     changed = replacements.record_creation(store, changed, tx.now)
     changed = writes.record(store, standby_pools.reconcile(store, changed), tx.now)
     if changed != volume:

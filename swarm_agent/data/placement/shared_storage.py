@@ -12,7 +12,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import on_nodes
 from swarm_agent.core.control.scheduler.pipeline import NodeCheck, PlacementFilter
 from swarm_agent.core.control.scheduler.usage import NodeUsage
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
@@ -52,8 +51,7 @@ class SharedStorageCheck(NodeCheck):
 class SharedStorageFilter(PlacementFilter):
     def build_check(self, view: View, service: Service, revision: Revision) -> NodeCheck | None:
         mounts = _list_data(service, revision) if defaults.container(revision.template).mounts else None
-        # Agents of the previous release do not report their network file systems.
-        if not mounts or view.cluster is None or not features.is_upgraded(view.cluster.feature_level):
+        if not mounts:
             return None
         local: set[str] = set()
         refused: dict[str, str] = {}

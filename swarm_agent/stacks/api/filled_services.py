@@ -13,14 +13,11 @@ from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.control import filled_values
 from swarm_agent.core.http.server import Request, Response, json_response
-from swarm_agent.core.objects import features
-from swarm_agent.core.objects.labels.options import DEFAULTS, RECOMMENDED_DEFAULTS, options, swarm_label
-from swarm_agent.core.objects.labels.recommended import is_recommended
+from swarm_agent.core.objects.labels.options import DEFAULTS, options
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.store import Store, View
-from swarm_agent.stacks.api.service_images.unkept_volumes import check_new_services
 from swarm_agent.stacks.compose.filled_specs import complete_partial, keep_filled
 
 
@@ -41,7 +38,6 @@ async def complete_service(backend: Reader, request: Request) -> Response:
     """Return the spec with the filled values of the stored service, and change nothing.
 
     With ``partial``, an omitted update or rollback order keeps its stored value.
-    A new service is refused if it relies on volumes that no node would keep yet.
     """
     spec = await request.parse_body(lambda body: normalise(parse_json(body), ServiceSpec))
     if request.identity is not None and not request.identity.is_admin:
@@ -52,12 +48,6 @@ async def complete_service(backend: Reader, request: Request) -> Response:
         check_spec(spec)
     await backend.staleness()  # waits for recent writes
     stored = find_stored(backend.store, spec)
-    if stored is not None and not features.is_upgraded(backend.store.feature_level):
-        stored = filled_values.record_defaults(stored)  # a leader of the previous release converts no row
-    cluster = backend.store.cluster
-    of_swarm = swarm_label(cluster.spec.labels if cluster else None, RECOMMENDED_DEFAULTS)
-    if is_recommended(spec) if DEFAULTS in spec.labels else of_swarm:
-        await check_new_services(backend, [spec], {spec.name or "": request.header("x-registry-auth")})
     if stored is not None and DEFAULTS in stored.labels:
         spec = replace(spec, labels={DEFAULTS: stored.labels[DEFAULTS], **spec.labels})
     if stored is not None and flag(request, "partial"):

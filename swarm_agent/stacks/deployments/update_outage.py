@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.core.control.orchestrator import protection, upgrades
+from swarm_agent.core.control.orchestrator import upgrades
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.slot import newest
 from swarm_agent.core.control.tasks import at_work, group_by_slot
@@ -81,7 +81,7 @@ def advise_rollback(view: View, spec: ServiceSpec, *, is_upgrade: bool) -> str:
     stack = view.stacks.get(spec.labels.get(STACK_LABEL, ""))
     if stack is not None:
         rollback = f"swarmctl stack rollback {stack.id}{' --force' * is_upgrade}"
-    elif is_upgrade and protection.is_enabled(view):
+    elif is_upgrade:
         permit = f"docker service update --detach --label-add {INTERRUPTIBLE}=true {spec.name}"
         rollback = f"{permit}, and then docker service rollback {spec.name}"
     else:

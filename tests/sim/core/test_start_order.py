@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from tests.lib.fake_engine import Program
 from tests.lib.sim_cluster import simulation
@@ -16,14 +15,13 @@ def place(host, **container):
     return {"Placement": {"Constraints": [f"node.hostname == {host}"]}, "ContainerSpec": container}
 
 
-def deploy(server, level=None, **container):
+def deploy(server, **container):
     """Return the names of the services in the order of their starts, and db's state when web runs."""
     starts = []
 
     def prepare(host):
         host.engine.registry["db:1"] = server
         host.engine.on_start = lambda one: starts.append(one.name.partition(".")[0])
-        host.feature_level = level if host.name == "w1" else None
 
     async def story(cluster):
         cluster.prepare_host = prepare
@@ -44,7 +42,3 @@ def deploy(server, level=None, **container):
 )
 def test_client_starts_after_a_slow_start_of_its_server(container, state):
     assert deploy(Program(start_s=3, healthy_after_s=60), **container) == (["db", "web"], state)
-
-
-def test_node_of_the_previous_release_need_not_report_a_process():
-    assert deploy(Program(start_s=30), features.PREVIOUS) == (["web"], TaskState.STARTING)

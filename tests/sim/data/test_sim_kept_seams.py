@@ -1,46 +1,16 @@
-"""Kept volumes beside older agents, Compose projects and containers that still have earlier data."""
+"""Kept volumes beside Compose projects and containers that still have earlier data."""
 
 from pathlib import Path
 
 import pytest
 
 from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
-from swarm_agent.core.objects import features
 from tests.lib.sim_project import open_project
 from tests.sim.data import test_sim_kept_volumes as kept
-from tests.sim.data.test_sim_kept_volumes import ANONYMOUS, IMAGES, NAME, Site, equip
+from tests.sim.data.test_sim_kept_volumes import IMAGES, NAME, Site, equip
 
 site, short_week = kept.site, kept.short_week
 EPHEMERAL = "swarm-agent.ephemeral-volumes"
-
-
-def hold_back(host):
-    equip(host)
-    host.feature_level = features.PREVIOUS if host.name == "w1" else None
-
-
-@pytest.mark.usefixtures("short_week")
-def test_scaling_starts_no_expiry_while_another_replica_has_an_older_agent(tmp_path):
-    with open_project(tmp_path, 1, equip=hold_back) as project:
-        site = Site(project)
-        site.do(site.cluster.create("shop_db", 2, "store:1"))
-        host = site.cluster["m1"]
-        ((name, volume),) = host.engine.volumes.items()
-        host.files.folders[Path(volume["Mountpoint"])] = "rows"
-        site.do(site.cluster.scale("shop_db", 0), seconds=80)
-        assert (site.list_filled(), site.list_expiring()) == ([name], [])
-
-
-@pytest.mark.parametrize("change", [{"Env": ["A=1"]}, {"Mounts": []}])
-def test_update_on_an_older_agent_names_no_kept_volume(tmp_path, change):
-    with open_project(tmp_path, 1, equip=hold_back) as project:
-        site = Site(project)
-        site.create("web:1", ANONYMOUS)
-        shown = project.swarm.sim.run(site.cluster.api("GET", "/services/shop_db"))
-        spec, query = shown["Spec"], f"version={shown['Version']['Index']}"
-        spec["TaskTemplate"]["ContainerSpec"].update(change)
-        update = site.cluster.api("POST", "/services/shop_db/update", spec, query)
-        assert not project.swarm.sim.run(update)["Warnings"]
 
 
 @pytest.fixture
@@ -79,12 +49,12 @@ def test_interrupted_move_from_a_compose_project_is_repeated(stopped_compose, mo
 
 
 def test_container_from_before_the_upgrade_does_not_replace_newer_data(tmp_path):
-    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
+    with open_project(tmp_path, 2, equip=equip) as project:
         site = Site(project)
-        site.create(Labels={"swarm-agent.volume-affinity": "prefer"})
-        site.write()
-        ((first, _),) = site.list_running()
-        site.do(kept.upgrade(site.cluster))
+        with kept.start_before_upgrade(site):
+            site.create(Labels={"swarm-agent.volume-affinity": "prefer"})
+            site.write()
+            ((first, _),) = site.list_running()
         site.do(site.cluster.set_node(first.name, Availability="drain"))
         ((second, _),) = site.list_running()
         site.do(first.engine.client().call("POST", "/volumes/create", body={"Name": NAME}), 0)
@@ -111,26 +81,3 @@ def test_ephemeral_data_is_inherited_only_without_a_kept_volume(site, labels, fo
     host.files.folders[Path(host.engine.volumes[name]["Mountpoint"])] = "scratch"
     replace_task({}, 2)
     assert site.read() == [found]
-
-
-@pytest.mark.parametrize("level", [features.PREVIOUS, None], ids=["pinned", "older worker"])
-def test_new_service_that_0_12_would_have_protected_is_refused_without_kept_volumes(tmp_path, level):
-    def deploy(meaning, name, image, **labels):
-        placement = {"constraints": ["node.role==worker"]}
-        service = {"image": image, "deploy": {"placement": placement, "labels": labels}}
-        project.write({name: service}, **{"x-swarm-defaults": meaning})
-        return project.run("deploy -d --prune --resolve-image never")
-
-    with open_project(tmp_path, 1, level, equip=hold_back) as project:
-        refused = deploy("recommended", "db", "store:1")
-        assert refused.code
-        assert "would lose the data of /data" in refused.err
-        assert deploy("recommended", "web", "web:1").code == 0
-        assert deploy("recommended", "cache", "store:1", **{EPHEMERAL: "all"}).code == 0
-        assert deploy("docker", "db", "store:1").code == 0
-
-        task = {"image": "store:1", "wait": False, "resolve_image": "never"}
-        assert not project.apply("swarm_service", name="plain", **task).get("failed")
-        project.apply("swarm_settings", defaults="recommended")
-        assert not project.apply("swarm_service", name="plain", **task).get("failed")
-        assert "would lose the data of /data" in project.apply("swarm_service", name="new", **task)["msg"]

@@ -1,12 +1,15 @@
 """The volumes that nodes name, for services that Docker's API creates without any label."""
 
 import asyncio
+import contextlib
 import json
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.control import kept_paths
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.data.node.kept import expiry, part
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
@@ -222,20 +225,27 @@ def test_one_off_task_mounts_the_data(site):
     assert [one.source for one in job.spec.task_template.container_spec.mounts] == [NAME]
 
 
-async def upgrade(cluster):
+@contextlib.contextmanager
+def start_before_upgrade(site):
+    """Start the body's tasks as releases before 0.13 did, with anonymous volumes, and then upgrade."""
+    with mock.patch.object(kept_paths, "keeps_volumes", return_value=False):
+        yield
+    site.do(restart_hosts(site.cluster))
+
+
+async def restart_hosts(cluster):
     for host in cluster.hosts.values():
         await host.stop()
-        host.feature_level = None
         host.start()
         await asyncio.sleep(5)
 
 
 def test_server_from_before_the_upgrade_hands_on_the_files_in_its_container(tmp_path):
-    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
+    with open_project(tmp_path, 2, equip=equip) as project:
         site, calls = Site(project), []
-        site.create("redis:8")
-        ((host, _),) = site.list_running()
-        site.do(upgrade(site.cluster))
+        with start_before_upgrade(site):
+            site.create("redis:8")
+            ((host, _),) = site.list_running()
         host.engine.on_call = lambda _method, path: calls.append((path, len(host.engine.running())))
         site.change(Env=["A=1"])
         assert [(one, list(new.volumes)) for one, new in site.list_running()] == [(host, [NAME])]
@@ -244,12 +254,12 @@ def test_server_from_before_the_upgrade_hands_on_the_files_in_its_container(tmp_
 
 @pytest.mark.parametrize("end", ["crash", "scaling", "removal"])
 def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_path, end):
-    with open_project(tmp_path, 2, features.PREVIOUS, equip=equip) as project:
+    with open_project(tmp_path, 2, equip=equip) as project:
         site = Site(project)
-        site.create()
-        site.write()
-        before = site.list_running()
-        site.do(upgrade(site.cluster))
+        with start_before_upgrade(site):
+            site.create()
+            site.write()
+            before = site.list_running()
         assert site.list_running() == before
         assert site.cluster.service("shop_db").kept_paths == ("/data",)
         assert [NAME, before[0][0].name, "anonymous"] in [
@@ -265,23 +275,6 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
         else:
             site.crash()
         assert (site.read(), site.list_filled()) == (["rows"], [NAME])
-
-
-def test_service_on_an_older_agent_runs_as_before_until_that_is_upgraded(tmp_path):
-    def hold_back(host):
-        equip(host)
-        host.feature_level = features.PREVIOUS if host.name == "w1" else None
-
-    with open_project(tmp_path, 1, equip=hold_back) as project:
-        site, host = Site(project), project.cluster["w1"]
-        site.create("web:1", ANONYMOUS)
-        site.crash()
-        assert (len(site.list_running()), site.cluster.service("shop_db").kept_paths) == (1, ())
-        site.do(host.stop(), 0)
-        host.feature_level = None
-        project.act(host.start)
-        site.sleep(10)
-        assert site.cluster.service("shop_db").kept_paths == ("/data",)
 
 
 @pytest.mark.parametrize("is_readable", [True, False])

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarm_agent.core.objects import features
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
@@ -47,9 +46,3 @@ def test_limit_of_a_server_applies_only_to_its_step(project, step, runs_s, code,
     assert project.run(DEPLOY).code == code
     project.sleep(60)
     assert len([name for name in project.list_containers("web.") if "pre-start" not in name]) == servers
-
-
-def test_limit_of_a_migration_is_refused_until_the_upgrade_is_complete(tmp_path):
-    with open_project(tmp_path, level=features.PREVIOUS) as project:
-        project.write({"web": AWAITING, "migrate": {"image": "web:2", "deploy": LIMIT}})
-        assert (project.run(DEPLOY).code, project.starts) == (2, [])

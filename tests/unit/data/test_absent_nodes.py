@@ -3,9 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, Departure
@@ -135,14 +133,15 @@ def test_writers_with_separate_copies_need_a_choice(world):
     assert "swarmctl volume use a NODE" in world.plan(ABSENT).obstacles[0].text
 
 
-def test_anonymous_volume_of_the_previous_release_is_an_obstacle_of_a_request(world):
-    world.edit(world.store.nodes.get("n1"), feature_level=features.PREVIOUS)
-    world.place("db", "", "n1")
-    world.run(world.declare("agent", image="db", mode=GLOBAL), "n1")
-    images = {"db": ImageFacts(volumes=("/data",))}
-    assert list_obstacles(world.plan(ABSENT, images=images)) == ["anonymous-volume db:/data"]
+def test_anonymous_volume_of_an_earlier_release_is_an_obstacle_of_a_request(world):
+    service = world.declare("db")
+    world.edit(service, image_paths=("/data",), kept_paths=("/data",))
+    task = world.run(service, "n1")
+    container = replace(task.status.container, anonymous_paths=("/data",))
+    world.edit(world.store.tasks.get(task.id), status=replace(task.status, container=container))
+    assert list_obstacles(world.plan(ABSENT, is_request=True)) == ["anonymous-volume db:/data"]
     world.lose("n1")
-    assert not world.plan(ABSENT, images=images).obstacles
+    assert not world.plan(ABSENT, is_request=True).obstacles
 
 
 def test_data_on_a_node_that_is_down_is_an_obstacle(world):

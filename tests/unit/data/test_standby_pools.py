@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.pool_records import FoundSnapshots, PoolState
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, VolumeOperation
 from swarm_agent.data.failover import owners, standby_pools
@@ -51,15 +50,13 @@ def test_snapshot_that_was_never_offered_is_kept(group):
     assert report(group, 0, 10, confirmed=0, node="n3") == [(at(10), True)]
 
 
-@pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
-def test_volumes_beside_a_lost_snapshot_may_be_older(group, level):
-    group.write(replace(group.store.cluster, feature_level=level))
+def test_volumes_beside_a_lost_snapshot_may_be_older(group):
     group.edit(copies=tuple(KeptCopy(node_id=one, name="data", reason="diverged") for one in ("n2", "n3")))
     report(group, -5)
     group.replicate(20)
     group.write(group.ask(standby_pools.reconcile))
     older = [copy.node_id for copy in group.volume.copies if copy.may_be_older]
-    assert older == ["n2"] * (level == features.CURRENT)
+    assert older == ["n2"]
 
 
 def test_account_stays_small(group):

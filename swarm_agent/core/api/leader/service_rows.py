@@ -269,17 +269,13 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             "service needs ingress network, but no ingress network is present: docker network create -d overlay --ingress ingress"
         )
     level = backend.store.feature_level
-    has_new_limit = options(spec.labels).job_timeout and not defaults.is_job(spec)
-    label = f"{PREFIX}job.timeout on a service that is no job" if has_new_limit else ""
-    if not features.is_upgraded(level) and (label := label or find_new_label(spec.labels)):
+    if not features.is_upgraded(level) and (label := find_new_label(spec.labels)):
         raise Unimplemented(
             f"the label {label} needs feature level {features.CURRENT}, and this swarm is at level {level}: "
             f"{features.ADVICE}"
         )
-    if secret_env.LABEL in spec.labels and (before is None or secret_env.LABEL not in before.labels):
-        features.check_nodes(view.nodes.all(), f"label {secret_env.LABEL}")
     with backend.admission.check_around(backend.store, spec):
-        private_ports.check_spec(view, spec, before)
+        private_ports.check_spec(spec)
 
 
 def warnings(backend: Leader, view: View, accepted: AcceptedService) -> list[str]:

@@ -17,7 +17,6 @@ from swarm_agent.core.control.orchestrator.restart import ended_at, restart
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.control.tasks import at_work, is_fenced, is_starting_with_process, live
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.declarations import Dependency
@@ -69,7 +68,7 @@ def _unmet(view: View, service: Service, wanted: Dependency, revision_id: str = 
         return "" if met else f"waits for service {other.spec.name} to be healthy"
     begun = (TaskState.RUNNING, TaskState.COMPLETE)
     current = (t for t in tasks if t.revision_id == other.revision_id)
-    met = any(t.status.state in begun or is_starting_with_process(view, t) for t in current)
+    met = any(t.status.state in begun or is_starting_with_process(t) for t in current)
     met = met or (any(t.ready for t in tasks) and is_established(view, service, revision_id))
     return "" if met else f"waits for service {other.spec.name} to be started"
 
@@ -175,8 +174,6 @@ def record_return(view: View, before: Service, after: Service, revision: Revisio
     That release needs the job's present run as much as a new one does. A rollback does not call this.
     """
     if after.job is not None or not _list_awaited(after) or before.revision_id == revision.id:
-        return after
-    if view.cluster is None or not features.is_upgraded(view.cluster.feature_level):
         return after
     ids = {one.id for one in view.revisions.by("service", after.id) if same_but_placement(revision, one)}
     tasks = view.tasks.by("service", after.id)

@@ -144,7 +144,7 @@ def _await_interrupted(p: Transaction, service: Service, slot_key: int | str, ru
     """Have a run wait until an interrupted one has stopped, so that two migrations do not overlap."""
     iteration = service.job.iteration if service.job is not None else 0
     may_be_migration = iteration and dependencies.is_declared_once(service.spec)
-    tasks = p.at(service.id, slot_key) if may_be_migration and protection.is_enabled(p.view) else ()
+    tasks = p.at(service.id, slot_key) if may_be_migration else ()
     if any(task.iteration != iteration and is_being_stopped(p, task) for task in tasks):
         run.earlier.add(slot_key)
         run.changed.add(slot_key)  # the wait has a deadline

@@ -24,7 +24,6 @@ from swarm_agent.core.control.orchestrator.abandonment import has_started
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, options
 from swarm_agent.core.objects.spec import defaults
@@ -43,7 +42,7 @@ def find_work(
     chosen = options(service.spec.labels)
     if not has_started(task) or chosen.interruptible or task.created_at <= service.interrupted_at:
         return None
-    if lost_node(view.nodes.get(task.node_id)) or not is_enabled(view):
+    if lost_node(view.nodes.get(task.node_id)):
         return None
     if runs_once(view, service):
         is_overdue = 0 < chosen.job_timeout <= now - task.created_at
@@ -114,7 +113,7 @@ def must_stay(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
 def describe_start_delay(tx: Transaction, service: Service, task: Task) -> str:
     """Return why work must not begin yet: an update is about to stop a task that it depends on. Else ""."""
     chosen = options(service.spec.labels)
-    if not chosen.depends_on or chosen.interruptible or not is_enabled(tx.view):
+    if not chosen.depends_on or chosen.interruptible:
         return ""
     if not runs_once(tx.view, service) and (
         chosen.pre_start is None or dependencies.is_established(tx.view, service, task.revision_id)
@@ -157,11 +156,6 @@ def describe_wait(view: View, work: ProtectedWork) -> str:
         f"{describe_work(view, work)}, so the change waits for it. To interrupt it, run "
         f"{format_permission(view, work)}, or repeat a waiting deployment with --force"
     )
-
-
-def is_enabled(view: View) -> bool:
-    """Return whether work is protected. Below the current level, nobody could force a change."""
-    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
 def runs_once(view: View, service: Service) -> bool:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.scheduler.pipeline import NodeCheck, build_checks
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage
-from swarm_agent.core.objects import features, ports
+from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import encryption, handover
@@ -51,7 +51,6 @@ class Requirements(NamedTuple):
     platforms: tuple[tuple[str, str], ...] = ()  # (os, architecture), "" for any; one must match
     ports: tuple[tuple[str, int], ...] = ()  # (protocol, port) on the host
     addressed: bool = False  # whether it needs an address on the node network
-    needs_upgrade: bool = False  # whether it has kept volumes or secret variables, which older agents omit
     shares_ports: bool = False  # whether the engine may hold ``ports``, during their handover
     source_guard: bool = False  # whether the node must enforce it
     engine: int = 0  # the oldest major version that supports its mounts
@@ -102,15 +101,9 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         ports=tuple(sorted(set(ports.host_ports(revision)))),
         addressed=addressed,
         shares_ports=is_handed_over(revision, view),
-        needs_upgrade=_has_kept_volumes(service) or bool(revision.secret_env),
         engine=engine_needs.find_need(template).release,
         source_guard=service is not None and find_policy(view, service.spec.labels) is not None,
     )
-
-
-def _has_kept_volumes(service: Service | None) -> bool:
-    """The previous release would mount an empty volume instead. A global task has never left its own."""
-    return service is not None and bool(service.kept_paths) and not defaults.is_global(service.spec)
 
 
 def is_handed_over(revision: Revision, view: View) -> bool:
@@ -240,8 +233,6 @@ def refusal(
 
 def static_refusal(requirements: Requirements, node: Node) -> str:
     """As :func:`refusal`, but only the filters that depend on nothing but the node's row."""
-    if requirements.needs_upgrade and not features.is_upgraded(node.feature_level):
-        return "agent"
     if requirements.engine and engine_needs.is_older(node.description.engine_version, requirements.engine):
         return "engine"
     if requirements.source_guard and not has_source_guard(node):
@@ -379,7 +370,6 @@ TEXTS: Mapping[str, Callable[[int], str]] = {
     "platform": on_nodes("unsupported platform"),
     "held-ports": on_nodes("host-mode port held by another program"),
     "ports": on_nodes("host-mode port already in use"),
-    "agent": on_nodes("agent too old for the task"),
     "engine": on_nodes("engine too old for the task's mounts"),
     "source-guard": on_nodes("source guard for a restricted stack not enforced"),
     "addresses": on_nodes("no free address on the node network"),

@@ -60,7 +60,7 @@ def list_stores(
     """
     facts = (images or {}).get(defaults.get_image(service.spec))
     service = kept_paths.record(view, service, facts.volumes if facts else ())
-    unkept = list(_list_unkept(view, service, facts))
+    unkept = list(_list_unkept(view, service))
     mounts = defaults.container(kept_volumes.complete_spec(service).task_template).mounts or ()
     if all(mount.read_only and mount.type == "volume" for mount in mounts):
         return unkept
@@ -110,17 +110,11 @@ def _list_volumes(view: View, service: Service) -> Iterator[DataStore]:
         yield from found or [_judge_untracked(service, kind, mount)]
 
 
-def _list_unkept(view: View, service: Service, image: ImageFacts | None) -> Iterator[DataStore]:
+def _list_unkept(view: View, service: Service) -> Iterator[DataStore]:
     """Yield the volumes that are still anonymous. A job's and a migration's are meant to end with its run."""
     spec = service.spec
-    if kept_paths.is_enabled(view):
-        paths = sorted(slot_volumes.list_uninherited(service, view.tasks.by("service", service.id)))
-        problem = f"it gets a name with the next task: run docker service update --force {spec.name}"
-    else:
-        of_image = image.volumes if image else ()
-        paths = kept_volumes.list_unkept(spec.labels, spec.task_template, of_image)
-        paths = [] if kept_paths.runs_once(view, service) else paths
-        problem = "below feature level 15, each task gets a new, empty volume: upgrade all managers"
+    paths = sorted(slot_volumes.list_uninherited(service, view.tasks.by("service", service.id)))
+    problem = f"it gets a name with the next task: run docker service update --force {spec.name}"
     for path in paths:
         store = DataStore("anonymous volume", f"{spec.name}:{path}")
         is_excluded = backups.is_excluded(service, path, Mount(type="volume", target=path))

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.backup_choice import format_time
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup, VolumeOperation
 from swarm_agent.core.store import View
@@ -28,30 +27,30 @@ def record_switch(view: View, volume: ManagedVolume, node_id: str, now: int) -> 
         described = node.description  # it reports no host directory, which a reinstalled host would lack
         if volume.id in described.volumes and volume.id not in described.empty_volumes:
             return replace(volume, was_deleted=False)
-    return _record_replacement(view, volume, now)
+    return _record_replacement(volume, now)
 
 
-def record_failover(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+def record_failover(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """Return the record after a failover. A backup may be all that remains of the lost writes."""
     if not operation.snapshot:
-        return _record_replacement(view, volume, now)
+        return _record_replacement(volume, now)
     is_ahead = volume.last_backup is not None and volume.last_backup.at > operation.snapshot
     return backups.end_history(volume) if is_ahead and operation.loss else volume
 
 
-def record_restore(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+def record_restore(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """Return the record after a restore."""
     policy, known, restored = operation.backup, volume.repository, operation.restored
     is_elsewhere = policy is not None and known is not None and known.location != policy.repository
     if restored is None or operation.backup_of not in ("", volume.id) or is_elsewhere:
-        return _record_replacement(view, volume, now)
+        return _record_replacement(volume, now)
     replaced_at = 0 if restored.at < volume.replaced_at else volume.replaced_at
     return replace(volume, replaced_at=replaced_at, was_deleted=False)
 
 
-def record_deletion(view: View, volume: ManagedVolume) -> ManagedVolume:
+def record_deletion(volume: ManagedVolume) -> ManagedVolume:
     """Return the record once the owner's data is gone. Its backups count until other data appears."""
-    was_deleted = volume.own_backup is not None and _is_upgraded(view)
+    was_deleted = volume.own_backup is not None
     return replace(backups.end_history(volume), was_deleted=was_deleted)
 
 
@@ -59,17 +58,13 @@ def record_creation(view: View, volume: ManagedVolume, now: int) -> ManagedVolum
     """Return the record of a deleted volume that exists again, although no operation has installed it."""
     if not volume.was_deleted or volume.operation or managed.is_missing(view, volume):
         return volume
-    return _record_replacement(view, volume, now)
+    return _record_replacement(volume, now)
 
 
-def _is_upgraded(view: View) -> bool:
-    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
-
-
-def _record_replacement(view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
+def _record_replacement(volume: ManagedVolume, now: int) -> ManagedVolume:
     """Apply rule 1, and forget what verifications have shown about the earlier data."""
     last, known, running = volume.last_backup, volume.repository, volume.verification
-    if last is None or not _is_upgraded(view):
+    if last is None:
         return volume
     if known is not None and not known.health.damage:  # a repair uses these fields
         health = replace(known.health, verified=None, attempted_at=0, error="", failures=0)

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.control import kept_paths
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.databases.undeclared import list_undeclared
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
@@ -22,7 +20,6 @@ from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.map.homes import wants_one_node
 from swarm_agent.data.operations import admission
 from swarm_agent.stacks.api.filled_services import find_stored
-from swarm_agent.stacks.api.service_images.unkept_volumes import check_new_services
 from swarm_agent.stacks.planning import expected_volumes
 from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 
@@ -30,7 +27,7 @@ from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 async def read_image_paths(
     backend: Reader, specs: Sequence[ServiceSpec], logins: Mapping[str, str] | None = None, stack: str = ""
 ) -> ImagePaths:
-    if not (specs and kept_paths.is_enabled(backend.store)):
+    if not specs:
         return {}
     images = await read_image_facts(backend, specs, logins, stack=stack)
     found: dict[str | None, tuple[str, ...] | None] = dict.fromkeys(spec.name for spec in specs)
@@ -61,13 +58,7 @@ async def read_for_stack(backend: Reader, command: ApplyStack) -> ImagePaths:
     paths = await read_image_paths(backend, specs, command.registry_auth, command.name)
     for spec in specs:
         _check_has_data(store, spec, paths)
-    exposed = [one for one in deployed if is_recommended(one) and not _needs_upgraded_node(store, one, paths)]
-    await check_new_services(backend, exposed, command.registry_auth, command.name)
     return paths
-
-
-def _needs_upgraded_node(view: View, spec: ServiceSpec, paths: ImagePaths) -> bool:
-    return not defaults.is_global(spec) and bool(expected_volumes.expect(view, spec, paths).kept_paths)
 
 
 async def check_volume_labels(

@@ -5,7 +5,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.network.dns import dnswire
 from swarm_agent.core.network.model.plan import plan
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import specs
 from swarm_agent.core.objects.stored import records
@@ -50,7 +49,6 @@ def plan_overlay(store):
     [
         ((STARTING, STARTING), {}, [FIRST, SECOND]),
         ((STARTING, STARTING), {"pids": (0, 7)}, [SECOND]),
-        ((STARTING, STARTING), {"pids": (0, 0), "node_level": features.PREVIOUS}, [FIRST, SECOND]),
         ((STARTING, RUNNING), {}, [SECOND]),
         ((STARTING, TaskState.PREPARING), {}, [FIRST]),
         ((STARTING,), {"desired": TaskState.SHUTDOWN}, []),

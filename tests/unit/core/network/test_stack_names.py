@@ -63,7 +63,7 @@ def build_service(name, number, networks, *, vip=True, running=True, hostname=No
         )
 
 
-def build_store(*rows, client="shop_web", order=("edge", "own"), node_level=NEWEST):
+def build_store(*rows, client="shop_web", order=("edge", "own")):
     """The client is on both networks, and stack bank has a db on the shared one."""
     cluster = records.Cluster(
         id="c",
@@ -80,9 +80,7 @@ def build_store(*rows, client="shop_web", order=("edge", "own"), node_level=NEWE
         )
         for name, n in NETWORKS.items()
     ]
-    node = records.Node(
-        id="n1", spec=specs.NodeSpec(), number=1, data_addr="192.0.2.1", feature_level=node_level
-    )
+    node = records.Node(id="n1", spec=specs.NodeSpec(), number=1, data_addr="192.0.2.1", feature_level=NEWEST)
     rows += (
         cluster,
         node,

@@ -52,7 +52,8 @@ def test_service_labels_of_the_modules_are_declared():
     assert set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) | {STEP_LABEL} == BOOKKEEPING.keys()
 
 
-def test_only_a_label_of_the_newest_release_waits_for_the_upgrade():
+def test_only_a_label_of_the_newest_release_waits_for_the_upgrade(monkeypatch):
+    monkeypatch.setitem(OPTIONS, "publish.allow", dataclasses.replace(OPTIONS["publish.allow"], is_new=True))
     known = {f"{PREFIX}drain": "1s", f"{PREFIX}secret.a": "pin", "other": ""}
     assert find_new_label(known) == ""
     assert find_new_label(known | {f"{PREFIX}publish.allow": "10.0.0.0/8"}) == f"{PREFIX}publish.allow"

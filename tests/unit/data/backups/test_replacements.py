@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.defaults import HOUR
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
@@ -53,12 +52,6 @@ def test_only_a_host_that_returns_with_its_data_keeps_the_backup(world, describe
     assert switch(world).own_backup == (LAST if is_same else None)
 
 
-def test_nothing_new_is_stored_before_the_upgrade_is_complete(world):
-    world.edit(world.store.cluster, feature_level=features.PREVIOUS)
-    volume = switch(world)
-    assert (volume.replaced_at, replacements.record_deletion(world.store, volume).was_deleted) == (0, False)
-
-
 @pytest.mark.parametrize(
     ("fields", "has_backup"),
     [
@@ -72,9 +65,7 @@ def test_nothing_new_is_stored_before_the_upgrade_is_complete(world):
 @pytest.mark.parametrize("begin", [record, switch])
 def test_restored_data_has_a_backup_if_it_is_from_the_own_repository(world, begin, fields, has_backup):
     (operation,) = operate("restore", "n1", **{"backup": POLICY, "backup_of": "a"} | fields)
-    assert (
-        bool(replacements.record_restore(world.store, begin(world), operation, NOW).own_backup) == has_backup
-    )
+    assert bool(replacements.record_restore(begin(world), operation, NOW).own_backup) == has_backup
 
 
 @pytest.mark.parametrize(
@@ -83,12 +74,12 @@ def test_restored_data_has_a_backup_if_it_is_from_the_own_repository(world, begi
 )
 def test_failover_spares_a_backup_that_has_lost_writes(world, snapshot, loss, has_backup, history):
     (operation,) = operate("failover", "n2", snapshot=snapshot, loss=loss)
-    volume = replacements.record_failover(world.store, record(world), operation, NOW)
+    volume = replacements.record_failover(record(world), operation, NOW)
     assert (bool(volume.own_backup), volume.history) == (has_backup, history)
 
 
 def test_backup_of_a_deleted_volume_counts_until_another_takes_its_name(world):
-    volume = replacements.record_deletion(world.store, record(world))
+    volume = replacements.record_deletion(record(world))
     world.describe("n1", volumes=())
     assert replacements.record_creation(world.store, volume, NOW).own_backup.id == "last"
     world.report("a", "n1")

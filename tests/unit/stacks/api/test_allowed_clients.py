@@ -6,7 +6,7 @@ import pytest
 from swarm_agent.core.dispatcher.published_ports import published
 from swarm_agent.core.objects.labels.port_addresses import ALLOW_LABEL
 from swarm_agent.core.objects.stored.records import UpdateStatus
-from tests.unit.core.api.backend_double import NODE_ID, replace
+from tests.unit.core.api.backend_double import replace
 from tests.unit.https.api.test_http_routes import update
 from tests.unit.stacks.api.test_private_ports import build_file, deploy, get_service, get_spec
 from tests.unit.stacks.api.test_stack_refusals import refuse
@@ -53,17 +53,6 @@ def test_mistakes_are_refused(shop):
             ("'1001-1200:1001-1200'", allow(many), "more than 50000 combinations"),
         ):
             assert error in await refuse(s, build_file(ports, more))
-
-    shop(story)
-
-
-@pytest.mark.parametrize("older", ["manager", "worker"])
-def test_list_needs_every_node_upgraded(shop, older):
-    async def story(s):
-        store = s.home.backend.store
-        row = store.cluster if older == "manager" else store.nodes.get(NODE_ID)
-        s.home.backend.put(replace(row, feature_level=14))
-        assert "needs feature level 15" in await refuse(s, build_file(PORTS, allow()))
 
     shop(story)
 

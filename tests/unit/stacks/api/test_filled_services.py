@@ -7,7 +7,6 @@ import msgspec
 import pytest
 
 from devtools.released import STACK_FIXTURES
-from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import list_kept
 from swarm_agent.core.store import Group, StoreEntry, encode_entry
@@ -106,23 +105,5 @@ def test_unchanged_task_changes_nothing(shop, capsys, exclusive, states_label):
             labels = {name: value for name, value in spec.labels.items() if name != "swarm-agent-declared"}
             assert (labels, spec.update_config) == (old.labels, old.update_config)
             assert list_kept(spec.name, spec.task_template) == list_kept(old.name, old.task_template)
-
-    shop(story)
-
-
-def test_spec_without_a_record_keeps_its_defaults_under_a_leader_of_the_previous_release(shop):
-    async def story(s):
-        restore(s)
-        backend = s.home.backend
-        (service,) = backend.store.services.by("name", "wiki_db")
-        filled = list_filled(service.spec).labels
-        backend.put(replace(service, spec=replace(service.spec, defaulted=None)))
-        backend.put(replace(backend.store.cluster, feature_level=features.PREVIOUS))
-        stated = {name: value for name, value in service.spec.labels.items() if name not in filled}
-        request = msgspec.to_builtins(replace(service.spec, labels=stated, defaulted=None))
-
-        _, completed = await s.home.ask("POST", "/swarm-agent/service-defaults", request)
-
-        assert completed["Labels"] == service.spec.labels != stated
 
     shop(story)

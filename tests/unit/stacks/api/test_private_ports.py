@@ -5,13 +5,12 @@ import msgspec
 import pytest
 
 from swarm_agent.core.dispatcher.published_ports import host_ports, published
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.port_addresses import DEFAULT_LABEL, LABEL
 from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.objects.stored.records import UpdateStatus
-from tests.unit.core.api.backend_double import NODE_ID, replace
+from tests.unit.core.api.backend_double import replace
 from tests.unit.https.api.test_http_routes import update
 from tests.unit.stacks.api.test_stack_refusals import refuse
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
@@ -118,19 +117,6 @@ def test_address_that_cannot_be_honoured_is_rejected(shop, ports, error):
 def test_invalid_label_is_rejected(value):
     with pytest.raises(InvalidSpec, match=LABEL):
         options({LABEL: value})
-
-
-def test_node_that_is_too_old_prevents_the_deployment(shop):
-    async def story(s):
-        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=features.PREVIOUS))
-        node = s.home.backend.store.nodes.get(NODE_ID)
-        about = replace(node.description, agent_version="0.10.0")
-        s.home.backend.put(replace(node, description=about, feature_level=10))
-        assert "runs swarm-agent 0.10.0" in await refuse(s, build_file(MIXED))
-        await deploy(s, "'127.0.0.1:81:80', '127.0.0.1:82:80'")
-        assert get_service(s).spec.labels[DEFAULT_LABEL] == "127.0.0.1"
-
-    shop(story)
 
 
 @pytest.mark.parametrize("scope", ["stack", "service"])

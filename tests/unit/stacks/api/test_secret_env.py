@@ -8,7 +8,6 @@ import pytest
 
 from swarm_agent.core.agent.tasks.content_store import ContentStore
 from swarm_agent.core.objects.commands import CreateOneOff
-from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.secret_env import CONTAINER_LABEL, LABEL, MAX_BYTES, build_variable
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
@@ -20,7 +19,7 @@ from swarm_agent.data.placement.one_off_jobs import derive_job
 from tests.lib.fake_files import FakeFiles
 from tests.unit.access.policy import test_writes as policies
 from tests.unit.core.agent import test_contents as contents
-from tests.unit.core.api.backend_double import NODE_ID, play, replace, upgrade_nodes
+from tests.unit.core.api.backend_double import play, replace, upgrade_nodes
 from tests.unit.core.api.test_given_names import VIEW, answers
 from tests.unit.https.api.test_http_routes import update
 from tests.unit.stacks.api.test_private_ports import get_service, get_spec
@@ -144,35 +143,6 @@ def test_content_that_no_variable_can_have_is_refused(shop, data, error):
         status, message = await s.home.refusal("POST", VERSIONS, {"Data": base64.b64encode(data).decode()})
         assert (status, error in message, "hunter2" in message) == (400, True, False)
         assert list_variables(s) == ["A=text"]
-
-    shop(story)
-
-
-@pytest.mark.parametrize("older", ["manager", "worker"])
-def test_label_needs_every_node_upgraded(shop, older):
-    async def story(s):
-        store = s.home.backend.store
-        row = store.cluster if older == "manager" else store.nodes.get(NODE_ID)
-        s.home.backend.put(replace(row, feature_level=14))
-        assert "needs feature level 15" in await refuse(s, build_file())
-
-    shop(story)
-
-
-@pytest.mark.parametrize("mode", ["replicated", "global"])
-def test_older_node_that_joins_later_gets_no_task(shop, mode):
-    async def story(s):
-        backend, deployment = s.home.backend, {"labels": {LABEL: "A=key"}, "mode": mode}
-        await deploy(s, deploy=deployment)
-        assert all(task.node_id for task in backend.store.tasks.all())
-        for node in list(backend.store.nodes.all()):
-            backend.put(replace(node, feature_level=14))
-        known = {task.id for task in backend.store.tasks.all()}
-        await deploy(s, image="b", deploy=deployment | {"update_config": {"order": "start-first"}})
-        new = [task for task in backend.store.tasks.all() if task.id not in known]
-        assert {(task.status.state, "agent too old" in task.status.err) for task in new} == {
-            (TaskState.PENDING, True)
-        }
 
     shop(story)
 

@@ -28,7 +28,7 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     _print_plan(plan)
     gone = set(arguments.nodes) - {node["Hostname"] for node in plan["Nodes"]}
     removed = {loss["Node"]: loss["NodeID"] for loss in plan["Losses"] if loss["Node"] in gone}
-    _print_losses(plan, {*gone, *removed.values(), *(node["ID"] for node in plan["Nodes"])}, is_plan=True)
+    _print_losses(plan, {*gone, *removed.values(), *(node["ID"] for node in plan["Nodes"])})
     _check_obstacles(plan, "no node was removed", is_lost=arguments.lost)
     if arguments.dry_run or not plan["Nodes"]:
         return
@@ -53,10 +53,10 @@ def _print_plan(plan: Json) -> None:
         print(plain(f"remove node {node['Hostname']}"))
 
 
-def _print_losses(progress: Json, node_ids: Container[str], *, is_plan: bool = False) -> None:
+def _print_losses(progress: Json, node_ids: Container[str]) -> None:
     """A plan's transfers already state their losses."""
     for loss in progress["Losses"]:
-        if loss["NodeID"] in node_ids and (loss["Done"] or (is_plan and loss["Method"] == "project-files")):
+        if loss["NodeID"] in node_ids and loss["Done"]:
             print(plain(loss["Text"]))
 
 

@@ -18,7 +18,6 @@ class FakeFiles:
         self.folders = {}  # what a test has written, by the path of a volume
         self.seeded = {}
         self.read_rows = lambda _name: ()  # what sim_volumes has written, by the name of a volume
-        self.unchanged = None  # the names of the seeded volumes that no task has changed; None: unreadable
 
     def reboot(self) -> None:
         """What is in memory is gone."""
@@ -35,7 +34,7 @@ class FakeFiles:
             (str(one), repr(data)) for one, data in self.folders.items() if one.is_relative_to(path)
         )
         inside += [(path.name, repr(row)) for one in (path, path.parent) for row in self.read_rows(one.name)]
-        if self.seeded.get(path) and path.name not in (self.unchanged or ()):
+        if self.seeded.get(path):
             return ""
         return hashlib.sha256(repr(inside).encode()).hexdigest()[:24] if inside else EMPTY_DIGEST
 
@@ -69,13 +68,6 @@ class FakeFiles:
 
     async def preview_seed(self, folder, target):
         return {}
-
-    async def compare_seed(self, folder, earlier):
-        from swarm_agent.data.node.project_files.seeded_folders import SeedComparison  # noqa: PLC0415 - a feature
-
-        if self.unchanged is None:
-            raise FilesError("cannot read the volume: planted")
-        return SeedComparison(bool(self.seeded.get(folder)) and folder.name in self.unchanged)
 
     async def ensure_file(self, folder) -> None:
         self.seeded.setdefault(folder, ())

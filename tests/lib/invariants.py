@@ -30,7 +30,6 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task, VolumeClaim
-from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 from swarm_agent.core.store import Change, Store, slot_index_key
 from swarm_agent.core.store.policies import find_policy
 
@@ -246,10 +245,7 @@ class Decisions:
             elif key in self._used and task.node_id and not (before and before.node_id):
                 used, since = self._used[key]
                 warned = any(reason.code == "volume-moved" for reason in task.reasons)
-                slot = (t for t in store.tasks.by("service", task.service_id) if t.slot == task.slot)
-                stopped = max(slot, key=lambda t: (bool(t.status.started_at), t.created_at))
-                was_empty = stopped.status.digests_after.get(mount.source) == EMPTY_DIGEST
-                if host != used and since < store.now - KNOWN_NS and not (warned or was_empty):
+                if host != used and since < store.now - KNOWN_NS and not warned:
                     self._fail(f"{task.name} silently left its copy of volume {mount.source} on {used}")
 
     # --- what waits for others -----------------------------------------------------------------------------------------------

@@ -241,7 +241,6 @@ def _reduce_node(node: Node, scope: ReadScope, volumes: set[str], service_ids: s
         host,
         volumes=tuple(name for name in host.volumes if name in volumes),
         volume_details=details and {name: one for name, one in details.items() if name in volumes},
-        unchanged_files={name: one for name, one in host.unchanged_files.items() if name in volumes},
         empty_volumes=tuple(name for name in host.empty_volumes if name in volumes),
         compose_replicas=(),
         held_ports=tuple(replace(port, holder="") for port in host.held_ports),

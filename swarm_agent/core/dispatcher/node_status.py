@@ -20,7 +20,6 @@ from swarm_agent.core.store import Store
 # The fields of a description that the previous release lacks, with their defaults.
 _NEW_FIELDS: dict[str, Any] = {
     "network_mounts": {},
-    "unwritten_data": {},
     "empty_volumes": (),
     "anonymous_volumes": (),
     "compose_replicas": (),

@@ -66,7 +66,7 @@ class ObstacleView(msgspec.Struct, rename="pascal"):
 class LossView(msgspec.Struct, rename="pascal"):
     """A volume of a lost node. It lacks the writes from ``SavedAt`` to ``LostUntil``.
 
-    ``Method``: failover, restore, empty or project-files. Until ``Done``, this is a prediction. It stays
+    ``Method``: failover, restore or empty. Until ``Done``, this is a prediction. It stays
     listed after the node's removal. ``MayLoseMore``: later writes are lost too if the host was only cut off.
     """
 

@@ -8,8 +8,6 @@
     Data from which no task can continue, such as that of a standby without a confirmed snapshot.
 ``left``
     The data that a slot used before it started on an empty or older copy. No user has chosen between them.
-``unchanged``
-    A former copy that had only the project's files.
 ``unrecorded``
     Any other volume of this name. It may be unrelated, or its host may have left the swarm and joined again.
 """
@@ -27,7 +25,7 @@ from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map
 from swarm_agent.data.map.data_map import PlaceEvidence
 
-CopyKind = Literal["standby", "kept", "partial", "left", "unchanged", "unrecorded"]
+CopyKind = Literal["standby", "kept", "partial", "left", "unrecorded"]
 
 
 class OtherCopy(NamedTuple):
@@ -63,9 +61,8 @@ def _list_recorded(view: View, volume: ManagedVolume) -> Iterator[OtherCopy]:
 def _classify(view: View, copy: KeptCopy) -> CopyKind | None:
     """Return what the claims show about a copy."""
     own = list(view.volume_claims.by("volume", copy.name))
-    if any(node.id == copy.node_id for claim in own for node in list_left(view, claim)):
-        return "left"
-    return "unchanged" if any(one.node_id == copy.node_id for c in own for one in c.unchanged) else None
+    is_left = any(node.id == copy.node_id for claim in own for node in list_left(view, claim))
+    return "left" if is_left else None
 
 
 def list_left(view: View, claim: VolumeClaim) -> Iterator[Node]:

@@ -311,8 +311,6 @@ def test_only_the_hosts_data_is_restored_and_joins_the_rest_of_its_stack(play):
     async def story(site):
         c = site.cluster
         (site.folder / "nginx.conf").write_text("events {}")
-        for host in c.hosts.values():
-            host.files.unchanged = {project_files.CONF}
 
         def on(constraint):
             return {"placement": {"constraints": [constraint]}}
@@ -322,7 +320,7 @@ def test_only_the_hosts_data_is_restored_and_joins_the_rest_of_its_stack(play):
             "redis": service("cache:/c", "./nginx.conf:/conf", **on("node.hostname==w1")),
         }
         await site.deploy(services, more=project_files.RECOMMENDED)
-        for name in (FILES, CACHE):
+        for name in (FILES, CACHE, project_files.CONF):
             await site.run("backup", name)
         services["redis"] = service("cache:/c", "./nginx.conf:/conf", replicas=0)
         services["reader"] = service("cache:/c:ro")
@@ -333,7 +331,7 @@ def test_only_the_hosts_data_is_restored_and_joins_the_rest_of_its_stack(play):
         result = await until_removed(c, node_id)
         assert {name: (one["Method"], one["Target"]) for name, one in result.items()} == {
             CACHE: ("restore", "w3"),
-            project_files.CONF: ("project-files", "w3"),
+            project_files.CONF: ("restore", "w3"),
         }
         await c.until_running("shop_reader", 1)
         assert (c.running("shop_db"), c.running("shop_reader")[0].node_id) == (db, c["w3"].node_id)

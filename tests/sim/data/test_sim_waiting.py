@@ -1,4 +1,4 @@
-"""Without a label, a replica waits for the data that it has written, and for nothing else."""
+"""Without a label, a replica waits for the data in its writable mounts, and for nothing else."""
 
 import contextlib
 import json
@@ -8,8 +8,6 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.labels import host_paths
-from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
 WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
@@ -35,7 +33,6 @@ class Site:
         for host in self.list_hosts(name):
             volume = host.engine.volumes.get(mount["Source"])
             host.files.folders[Path(volume["Mountpoint"] if volume else mount["Source"])] = "rows"
-        self.project.sleep(3)  # until the node's next report
         return host
 
     def set_node(self, host, availability):
@@ -119,42 +116,11 @@ def test_the_label_releases_a_waiting_task(site, mount):
 
 
 @each_kind
-def test_a_new_constraint_moves_a_replica_only_until_it_has_written(site, mount):
+def test_a_new_constraint_does_not_move_a_replica(site, mount):
     site.create(mount)
-    (first,) = site.list_hosts()
-    first.engine.images = dict.fromkeys(first.engine.images, Program(stop_s=9))
-    assert site.constrain(f"node.hostname!={first.name}") == "completed"
-    assert site.project.list_findings() == []
-    second = site.write(mount)
-    assert second is not first
-    assert site.constrain(f"node.hostname=={first.name}") == "paused"
-    assert site.list_hosts() == [second]
-
-
-@pytest.mark.parametrize("obstacle", ["drain", "no directory"])
-def test_a_constraint_that_leaves_no_node_stops_no_replica(site, obstacle):
-    site.create(DIRECTORY, Labels={host_paths.REQUIRE: DIRECTORY["Source"]})
     (host,) = site.list_hosts()
-    other = site.cluster["w2" if host.name == "w1" else "w1"]
-    if obstacle == "drain":
-        site.set_node(other, "drain")
-    else:
-        other.paths -= {DIRECTORY["Source"]}
-        site.project.sleep(90)
-    assert site.constrain(f"node.hostname=={other.name}") == "paused"
+    assert site.constrain(f"node.hostname!={host.name}") == "paused"
     assert site.list_hosts() == [host]
-
-
-@each_kind
-def test_replicas_leave_what_no_task_has_written_without_a_warning(site, mount):
-    site.create(mount)
-    host = site.list_hosts()[0]
-    for _ in range(2):
-        site.set_node(host, "drain")
-        (other,) = site.list_hosts()
-        site.set_node(host, "active")
-        host = other
-    assert site.project.list_findings() == []
 
 
 @pytest.mark.parametrize(
@@ -162,56 +128,11 @@ def test_replicas_leave_what_no_task_has_written_without_a_warning(site, mount):
     [VOLUME, DIRECTORY, {"Type": "volume", "Target": "/data"}],
     ids=["volume", "directory", "anonymous"],
 )
-def test_a_replica_that_has_written_nothing_leaves_a_lost_host(site, mount):
+def test_a_replica_waits_even_if_it_has_written_nothing(site, mount):
     site.create(mount)
-    site.project.sleep(5)
     (host,) = site.list_hosts()
     site.cut_power(host)
-    assert site.list_hosts() not in ([], [host])
-    assert "VOLUME_MOVED" in site.project.list_findings()
-
-
-@pytest.mark.parametrize(("source", "waits"), [("/srv/app", True), ("/etc/app", False)])
-def test_a_folder_that_had_files_is_data_unless_it_has_settings(site, source, waits):
-    for host in site.cluster.hosts.values():
-        host.paths.add(source)
-        host.files.folders[Path(source)] = "files"
-    site.create(DIRECTORY | {"Source": source})
-    site.set_node(site.list_hosts()[0], "drain")
-    assert (site.list_hosts() == []) == waits
-
-
-@each_kind
-def test_data_stays_written_through_a_task_that_only_reads(site, mount):
-    site.create(mount)
-    host = site.write(mount)
-    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
-    site.project.sleep(15)
-    site.set_node(host, "drain")
     assert site.list_hosts() == []
-
-
-@each_kind
-def test_the_report_of_an_earlier_task_releases_no_later_one(site, mount):
-    site.create(mount)
-    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
-    site.project.sleep(15)
-    site.cut_power(site.write(mount))
-    assert site.list_hosts() == []
-
-
-def test_a_replica_does_not_leave_a_volume_that_another_service_has_written(site):
-    site.create(VOLUME)
-    site.create(VOLUME, name="shop_worker")
-    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
-    site.project.sleep(15)
-    (host,) = site.list_hosts("shop_worker")
-    site.set_node(host, "drain")
-    assert site.list_hosts() == site.list_hosts("shop_worker") not in ([], [host]), "both leave an empty one"
-    host = site.write(VOLUME, "shop_worker")
-    site.set_node(site.cluster[({"w1", "w2"} - {host.name}).pop()], "active")
-    site.set_node(host, "drain")
-    assert site.list_hosts() == site.list_hosts("shop_worker") == []
 
 
 def test_a_volume_that_had_files_before_its_first_task_is_awaited(site):
@@ -232,7 +153,7 @@ def test_caches_and_the_system_and_shared_storage_hold_no_task(tmp_path):
         site.create(
             DIRECTORY,
             VOLUME | {"Source": "assets", "Target": "/assets", "ReadOnly": True},
-            VOLUME | {"Source": "cache", "Target": "/home/app/.cache/pip"},
+            VOLUME | {"Source": "cache", "Target": "/tmp"},
             VOLUME | {"Source": "export", "Target": "/export", "VolumeOptions": nfs},
             VOLUME | {"Source": "bound", "Target": "/bound", "VolumeOptions": bound},
             *({"Type": "bind", "Source": one, "Target": f"/host{one}"} for one in ("/var/log", "/proc")),

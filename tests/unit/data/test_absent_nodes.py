@@ -7,7 +7,6 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, Departure
-from swarm_agent.data.departures import project_files
 from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY
 from tests.lib.data_world import (
@@ -148,15 +147,6 @@ def test_data_on_a_node_that_is_down_is_an_obstacle(world):
     world.place("db", "a", "n1")
     world.lose("n1")
     assert list_obstacles(world.plan(ABSENT)) == ["node-down a"]
-
-
-def test_unchanged_project_file_is_made_again(world, monkeypatch):
-    monkeypatch.setattr(project_files, "is_unchanged", lambda *_: True)
-    world.place("db", "a", "n1", where="==n1")
-    assert not any(world.plan(ABSENT))
-    world.lose("n1")
-    plan = world.plan(ABSENT)
-    assert (plan.obstacles, "project's files" in plan.waiting) == ((), True)
 
 
 def test_data_of_a_global_service_stays_unless_it_is_the_only_copy(world):

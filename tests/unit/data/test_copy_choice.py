@@ -378,21 +378,14 @@ def test_claim_of_a_deleted_volume_stays_while_a_task_must_notice_the_loss(
     assert [one.current.deleted for one in world.store.volume_claims.all()] == [True] * is_kept
 
 
-@pytest.mark.parametrize(
-    ("is_unchanged", "availability", "is_stopped"),
-    [(False, "drain", True), (True, "active", True), (True, "drain", False)],
-)
-def test_task_stops_for_a_chosen_copy_unless_a_drain_replaces_its_project_files(
-    world, is_unchanged, availability, is_stopped
-):
+@pytest.mark.parametrize("availability", ["drain", "active"])
+def test_task_stops_for_a_chosen_copy(world, availability):
     service = world.place("db", "a", "n1")
     world.set_node("n1", availability=availability)
-    world.claim(service, "a", "n2", pending=True, unchanged=(world.copy("n1"),) * is_unchanged)
+    world.claim(service, "a", "n2", pending=True)
     own = controllers.VolumeClaimController(world.store, world.controllers.memory)
     world.transact(lambda tx: own.reconcile(tx, *own.again(Key(KeyKind.SERVICE, service.id))))
-    assert [task.desired_state for task in world.tasks(service.id)] == [
-        TaskState.READY if is_stopped else TaskState.RUNNING
-    ]
+    assert [task.desired_state for task in world.tasks(service.id)] == [TaskState.READY]
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup, VolumeOperation
-from swarm_agent.data.departures import losses, project_files
+from swarm_agent.data.departures import losses
 from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import RETRY
 from swarm_agent.data.operations import advice
@@ -45,17 +45,6 @@ def test_node_that_is_up_or_has_returned_is_refused(world):
         list_obstacles(DataWorld().plan(LOST))
         == list_obstacles(world.plan(LOST, has_returned=True))
         == ["node-up"]
-    )
-
-
-def test_unchanged_project_file_is_made_again(world, monkeypatch):
-    monkeypatch.setattr(project_files, "is_unchanged", lambda *_: True)
-    world.place("db", "a", "n1")
-    plan = world.plan(LOST)
-    assert (plan.obstacles, [one.method for one in plan.losses], bool(plan.waiting)) == (
-        (),
-        ["project-files"],
-        True,
     )
 
 

@@ -32,9 +32,9 @@ def test_only_complete_kept_copies_are_restorable(world):
 
 def test_claims_classify_the_copies_that_a_slot_has_left(world):
     previous = (world.copy("n2"), world.copy("n4", deleted=True))
-    world.claim(world.declare("db", "a"), "a", "n1", previous=previous, unchanged=(world.copy("n3"),))
+    world.claim(world.declare("db", "a"), "a", "n1", previous=previous)
     world.report("a", "n2", "n3", "n4")
-    assert list_kinds(world) == [("left", "n2", 0), ("unchanged", "n3", 0), ("unrecorded", "n4", 0)]
+    assert list_kinds(world) == [("left", "n2", 0), ("unrecorded", "n3", 0), ("unrecorded", "n4", 0)]
 
 
 def test_left_copy_is_recognized_after_its_host_has_rejoined(world):

@@ -238,14 +238,11 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     other_swarm: str = ""  # the state of the engine's own swarm mode; "" if it is not used
     port_handover: dict[str, PortHandover] = {}  # by service id
     unlimited_logs: bool = False  # the engine does not rotate them
-    unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files
     pool: PoolState | None = None
     # Whether a standby has each image and host path that it was asked to check.
     standby_needs: dict[str, bool] = {}
     # Feature level 15. True for the mount point of each network file system, False for local ones in those.
     network_mounts: dict[str, bool] = {}
-    # Feature level 15. The digests of the volumes and host paths that are still as they were before a task.
-    unwritten_data: dict[str, str] = {}
     empty_volumes: tuple[str, ...] = ()  # feature level 15; only those that no task uses
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
     # Feature level 15. The replicas, such as "shop_db.1", whose Compose containers have anonymous volumes.
@@ -434,9 +431,6 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     message_code: str = ""  # whoever changes ``message`` or ``err`` also sets its code
     err_code: str = ""
     lease: int = 0  # the ``Task.lease`` that its node enforces
-    # Level 15. Digests of the files in the local data that it may write, by name, as far as they are known.
-    digests_before: dict[str, str] = {}  # before it started
-    digests_after: dict[str, str] = {}  # after it was shut down
 
     @property
     def cause(self) -> str:
@@ -649,10 +643,7 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     restored: bool = False  # from a backup, and no operator has chosen a copy since
     awaits_host: bool = False  # from a backup, and no task has started since
     given_up: bool = False  # an operator chose to continue without its lost data
-    unchanged: tuple[VolumeCopy, ...] = ()  # left behind while they equalled the project's files
     abandoned: bool = False  # level 15: an operator removes the node, and leaves this data on it
-    first_digest: str = ""  # level 15: of the copy's files before the slot's first task started there
-    unwritten: bool = False  # level 15: the slot's last task has stopped, and left the files as they were
 
 
 class GroupPart(Record, frozen=True, kw_only=True, tag="grouppart"):

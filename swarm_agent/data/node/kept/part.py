@@ -112,11 +112,10 @@ class NodeKeptVolumes(NodePart):
             if self._keeper.note_donor(task, mounts[path], inspection["Id"], names.get(path, "")):
                 self._due.set()
 
-    async def digest_stopped(self, task: Task, _inspection: Json) -> dict[str, str]:
+    def note_stopped(self, task: Task) -> None:
         """Have the data of a donor taken over as soon as it has stopped."""
         if any(one.donor and one.donor.name == task.name for one in self._ledger.entries.values()):
             self._due.set()
-        return {}
 
     # --- the leader ----------------------------------------------------------------------------------------
     def handle_order(self, order: PartOrder) -> None:

@@ -125,7 +125,7 @@ def _describe_foreign_copy(store: Store, services: list[Service], name: str, nod
     """A name such as ``data`` may mean something else on another node, and a removal deletes all copies."""
     names = {one.spec.name for one in services}
     own = (one for one in store.volume_claims.by("volume", name) if one.service in names)
-    used = {copy.node_id for one in own for copy in (one.current, *one.previous, *one.unchanged)}
+    used = {copy.node_id for one in own for copy in (one.current, *one.previous)}
     used.update(data_map.list_owners(store, name, PlaceEvidence.RECORD))
     used.update(one.source.node_id for one in other_copies.list_all(store, name) if one.is_recorded)
     for service in services if any(node.id not in used for node in nodes) else ():

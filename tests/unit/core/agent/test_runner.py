@@ -59,7 +59,6 @@ class Script:
         self.exited_at = None
         self.has_finished = False
         self.addresses = ()
-        self.digests_before, self.digests_after = {}, {}
         self.cues = cues
         self.done: list[str] = []
         self.running = False  # though nobody asked for it
@@ -69,8 +68,8 @@ class Script:
     def has_completed_before_stop(self) -> bool:
         return False
 
-    async def digest_data(self) -> None:
-        self.digests_after = {"data": "empty"}
+    def note_stopped(self) -> None:
+        pass
 
     async def _play(self, name: str) -> None:
         self.done.append(name)

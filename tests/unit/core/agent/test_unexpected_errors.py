@@ -52,7 +52,6 @@ def test_a_bug_while_stopping_does_not_leave_a_task_hanging(monkeypatch: pytest.
         container = ContainerStatus()
         ports = ()
         addresses = ()
-        digests_before = digests_after = status.digests_before
         exited_at = None
         shutdowns = 0
 

@@ -17,9 +17,7 @@ from tests.lib.direct_log import DirectLog, make_node
 
 @pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
 def test_only_fields_that_every_manager_can_read_are_stored(level):
-    reported = NodeDescription(
-        pool=PoolState(), network_mounts={"/mnt": True}, unwritten_data={"v": "empty"}, tunnel_peers=(2,)
-    )
+    reported = NodeDescription(pool=PoolState(), network_mounts={"/mnt": True}, tunnel_peers=(2,))
     stored = node_status.with_description(DirectLog(level=level).store, reported, make_node()).description
     assert stored == (reported if level == features.CURRENT else NodeDescription(pool=PoolState()))
 

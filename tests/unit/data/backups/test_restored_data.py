@@ -1,4 +1,4 @@
-"""Data after a loss or a restore: its inventory, giving it up, migrations, and project files."""
+"""Data after a loss or a restore: its inventory, giving it up, and migrations."""
 
 import pytest
 from msgspec.structs import replace
@@ -6,14 +6,12 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import NodeRemoved
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
-from swarm_agent.core.objects.spec.specs import ConfigSpec
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, Departure
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
-from swarm_agent.core.objects.stored.records import Config, Content
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeBackup
 from swarm_agent.data.backups.control import backup_first, migrations
 from swarm_agent.data.backups.restore import giving_up, inventory
-from swarm_agent.data.departures import finality, losses, project_files
+from swarm_agent.data.departures import finality
 from swarm_agent.data.map import managed
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.data_world import (
@@ -21,10 +19,8 @@ from tests.lib.data_world import (
     DUMP,
     GLOBAL,
     JOB,
-    MOVES,
     NOW,
     SHOP,
-    STANDBYS,
     label,
     operate,
     refused,
@@ -32,7 +28,6 @@ from tests.lib.data_world import (
 )
 
 FIRST, DEPENDS = label("backup-first=true"), label("depends-on=db:started")
-FILES = "shop_dir.conf.Files"
 LAST = VolumeBackup(id="b1", at=5)
 
 
@@ -215,68 +210,6 @@ def test_lost_host_may_return_until_its_departure_is_final(world):
     assert [rejoin(mode=mode).has_returned for mode in (ABSENT, LOST)] == [False, True]
     with pytest.raises(NodeRemoved):
         rejoin(mode=LOST, is_final=True)
-
-
-def place_files(world, labels=None, mounts=FILES):
-    """Run a service on n1 whose volume equals the project's files."""
-    world.write(Config(id="c", spec=ConfigSpec(name="c")), Content(id="c.1", owner="c", number=1, data=b""))
-    archive = {"ConfigID": "c", "ConfigName": "c", "File": {"Name": "/.swarm-agent-archive/0w/m0"}}
-    world.place("web", mounts, "n1", labels, container={"Configs": [archive]})
-    world.describe("n1", unchanged_files={FILES: True})
-
-
-def reconcile_files(world):
-    world.transact(lambda tx: project_files.reconcile(tx, FILES))
-    return next(world.store.volume_claims.by("volume", FILES))
-
-
-@pytest.mark.parametrize(
-    ("labels", "prepare", "node"),
-    [
-        ({}, lambda _: None, "n2"),
-        ({}, lambda world: world.set_node("n1", availability="active"), "n1"),
-        ({}, lambda world: world.describe("n1", unchanged_files={FILES: False}), "n1"),
-        ({}, lambda world: world.describe("n1", unchanged_files={}), "n1"),
-        ({}, lambda world: world.declare("other", FILES), "n1"),
-        ({}, lambda world: world.report(FILES, "n2"), "n3"),
-        ({}, lambda world: world.edit(*world.store.volume_claims.all(), awaits_host=True), "n1"),
-        ({}, lambda world: world.record(FILES, "n1", {}), "n1"),
-        ({}, lambda world: world.record(FILES, "n3"), "n1"),
-        (BACKUP, lambda world: world.record(FILES, "n1"), "n2"),
-        (BACKUP, lambda world: world.record(FILES, "n1", operations=operate("backup", "n1")), "n1"),
-        (label(f"data-mounts={FILES}"), lambda _: None, "n1"),
-        (MOVES, lambda _: None, "n1"),
-        (MOVES, lambda world: world.lose("n1"), "n2"),
-        (STANDBYS, lambda world: world.lose("n1"), "n1"),
-    ],
-)
-def test_only_unchanged_project_files_are_made_again_elsewhere(world, labels, prepare, node):
-    place_files(world, labels)
-    world.set_node("n1", availability="drain")
-    prepare(world)
-    assert reconcile_files(world).current.node_id == node
-
-
-def test_project_files_follow_the_other_volumes_of_their_task(world):
-    place_files(world, mounts=f"{FILES} a")
-    world.lose("n1")
-    assert reconcile_files(world).current.node_id == "n1"
-    world.record("a", "n3")
-    assert reconcile_files(world).current.node_id == "n3"
-    assert [(one.method, one.target) for one in losses.list_recovered(world.store, world.node("n1"))] == [
-        ("project-files", "n3")
-    ]
-
-
-def test_left_project_files_get_a_warning_if_they_were_changed_after_all(world):
-    place_files(world, BACKUP)
-    world.record(FILES, "n1")
-    world.set_node("n1", availability="drain")
-    reconcile_files(world)
-    for is_unchanged, state in ((True, (1, 0, "moved")), (False, (0, 1, "diverged"))):
-        world.describe("n1", unchanged_files={FILES: is_unchanged})
-        claim = reconcile_files(world)
-        assert (len(claim.unchanged), len(claim.previous), world.volume(FILES).copies[0].reason) == state
 
 
 @pytest.mark.parametrize(("labels", "is_excluded"), [({}, False), (label("no-backup=a"), True)])

@@ -15,11 +15,9 @@ from swarm_agent.core.objects.spec.project_files import (
     ArchiveEntry,
     list_digests,
 )
-from swarm_agent.data.node.project_files import seeded_folders
 from swarm_agent.data.node.project_files.seed_plan import KEPT_CHANGES
 from swarm_agent.data.node.project_files.seeded_folders import (
     VolumeSeed,
-    compare_with_record,
     mark_restored,
     preview_changes,
     seed_folder,
@@ -413,46 +411,3 @@ def test_rollback_brings_back_a_file_whose_folder_has_become_a_link(volume):
 
 
 SITE = {"nginx.conf": "one", "sites": None, "sites/shop": "two"}
-
-
-@pytest.mark.parametrize(
-    ("change", "is_unchanged"),
-    [
-        (lambda volume: None, True),
-        (lambda volume: (volume / "nginx.conf").chmod(0o600), True),
-        (lambda volume: (volume / "cache/a").mkdir(parents=True), True),
-        (lambda volume: seed(volume, {"nginx.conf": "new"}, version="2"), True),
-        (lambda volume: (volume / "nginx.conf").write_text("eno"), False),
-        (lambda volume: (volume / "sites/shop").unlink(), False),
-        (lambda volume: (volume / "sites/installed").touch(), False),
-        (lambda volume: (volume / "link").symlink_to("/"), False),
-        (lambda volume: (volume / RECORD).unlink(), False),
-    ],
-)
-def test_comparison_notices_each_write_of_data(volume, change, is_unchanged):
-    seed(volume, SITE)
-    earlier = compare_with_record(volume)
-    change(volume)
-    assert (earlier.is_unchanged, compare_with_record(volume, earlier).is_unchanged) == (True, is_unchanged)
-
-
-def test_replaced_file_of_the_service_counts_as_a_change(volume):
-    seed(volume, SITE)
-    (volume / "nginx.conf").write_text("mine")
-    seed(volume, SITE | {"nginx.conf": "new"}, version="2")
-    assert not compare_with_record(volume).is_unchanged
-
-
-@pytest.mark.parametrize("files", [{}, {"file": ""}, {".gitignore": "*", "a": None}])
-def test_volume_that_began_without_content_is_data(volume, files):
-    seed(volume, files)
-    assert not compare_with_record(volume).is_unchanged
-
-
-def test_settled_files_are_read_again_only_after_a_write(volume, monkeypatch):
-    seed(volume, SITE)
-    monkeypatch.setattr(seeded_folders, "_SETTLED_NS", -(10**9))
-    earlier = compare_with_record(volume)
-    assert compare_with_record(volume, earlier) is earlier
-    (volume / "nginx.conf").write_text("longer")
-    assert not compare_with_record(volume, earlier).is_unchanged

@@ -63,11 +63,6 @@ def test_refusals_name_their_conflicts():
         assert _conflicts.list_conflicts(refusal.value) == [expected]
 
 
-def test_missing_backup_secret_is_read_from_the_message_of_the_previous_release():
-    error = ApiError("service db: labels swarm-agent.volume.*: secret not found: restic")
-    assert _conflicts.list_missing(error) == [("secret", "restic")]
-
-
 def test_plan_has_the_conflicts_of_its_warnings():
     plan = send("plan", {"worker": {"image": "web:1", "command": "work", "volumes": ["data:/data"]}})
     expected = {"Reason": "second_writer", "Kind": "data", "Name": "shop_data", "Holder": "shop_old"}

@@ -25,36 +25,31 @@ HOSTS = ["m1", "w1", "w2", "w3", "w4", "w5"]
 
 
 def test_constants_are_the_daemons():
-    assert (_encryption.LABEL, _encryption.DEFAULT_LEVEL) == (ENCRYPTED, features.CURRENT)
+    assert _encryption.LABEL == ENCRYPTED
 
 
 @pytest.mark.parametrize(
-    ("swarm", "playbook", "stated", "pinned", "expected", "warning"),
+    ("swarm", "playbook", "stated", "expected", "warning"),
     [
-        ({}, "site", None, False, "is_required", ""),
-        ({}, "site", False, False, "", ""),
-        (ON, "site", None, False, "is_required", ""),
-        (ON, "site", True, False, "is_required", ""),
-        (ON, "site", False, False, "opts_out", "turns the encryption between the nodes off"),
-        (ON, "upgrade", None, False, "is_required verifies", ""),
-        (OFF, "upgrade", None, False, "", "has opted out"),
-        (OFF, "site", False, False, "", ""),
-        (OFF, "site", True, False, "is_required checks_nodes opts_in verifies", ""),
-        (OLD, "upgrade", None, False, "is_required checks_nodes verifies", ""),
-        (OLD, "site", None, False, "is_required checks_nodes verifies", ""),
-        (OLD, "scale", None, False, "is_required checks_nodes verifies", ""),
-        (OLD, "upgrade", False, False, "opts_out", ""),
-        (OLD, "readdress", False, False, "opts_out", ""),
-        (OLD, "readdress", None, False, "is_required verifies", ""),
-        (OLD, "upgrade", None, True, "", "encryption waits for feature level 15"),
-        (OLD, "upgrade", True, True, "is_required checks_nodes opts_in verifies", ""),
-        (PENDING, "upgrade", None, False, "is_required checks_nodes verifies", ""),
-        (PENDING, "site", None, False, "is_required verifies", "waiting for w1"),
-        (PENDING, "restore", None, False, "is_required verifies", "waiting for w1"),
+        ({}, "site", None, "is_required", ""),
+        ({}, "site", False, "", ""),
+        (ON, "site", None, "is_required", ""),
+        (ON, "site", True, "is_required", ""),
+        (ON, "site", False, "opts_out", "turns the encryption between the nodes off"),
+        (ON, "upgrade", None, "is_required verifies", ""),
+        (OFF, "upgrade", None, "", "has opted out"),
+        (OFF, "site", False, "", ""),
+        (OFF, "site", True, "is_required checks_nodes opts_in verifies", ""),
+        (OLD, "upgrade", None, "is_required checks_nodes verifies", ""),
+        (OLD, "upgrade", False, "opts_out", ""),
+        (PENDING, "upgrade", None, "is_required checks_nodes verifies", ""),
+        (PENDING, "site", None, "is_required verifies", "waiting for w1"),
+        (PENDING, "readdress", True, "is_required opts_in verifies", ""),
+        (PENDING, "restore", None, "is_required verifies", "waiting for w1"),
     ],
 )
-def test_plan(swarm, playbook, stated, pinned, expected, warning):
-    planned = plan(swarm, playbook, stated=stated, is_pinned=pinned)
+def test_plan(swarm, playbook, stated, expected, warning):
+    planned = plan(swarm, playbook, stated=stated)
     assert {key for key, value in planned.items() if value is True} == set(expected.split())
     assert [warning in text for text in planned["warnings"]] == [True] * bool(warning)
 

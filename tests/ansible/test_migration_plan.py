@@ -1,6 +1,7 @@
 """Which agents restart together, and what stops the playbooks before any change."""
 
 import json
+import re
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _upgrade
@@ -12,7 +13,7 @@ from swarm_agent.core.objects import features
 from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.test_playbooks import COLLECTION
 
-OLD, PREVIOUS, NEW = "0.9.0+a", "0.12.0+a", "0.13.0+a"
+OLD, PREVIOUS, NEW = "0.9.0+a", "0.13.0+a", "0.14.0+a"
 LOOKS = ("probe", "swarm_host_info", "swarm_info", "swarm_upgrade_info", "swarm_drift_info")
 
 
@@ -43,13 +44,13 @@ def survey(level, *, down=(), outside=(), **versions):
 @pytest.mark.parametrize(
     ("swarm", "hosts", "running", "is_reversible"),
     [
-        (survey(14, m1=PREVIOUS, w1=NEW), "", "", True),
+        (survey(15, m1=PREVIOUS, w1=NEW), "", "", True),
         (survey(11, m1=OLD, m2=PREVIOUS, w1=PREVIOUS), "m1 m2 w1", "m1 m2 w1", True),
-        (survey(12, m1=PREVIOUS, w1=PREVIOUS), "m1 w1", "m1 w1", True),  # it was pinned
+        (survey(14, m1=PREVIOUS, w1=PREVIOUS), "m1 w1", "m1 w1", True),  # it was pinned
         (survey(None, m1=OLD, w1=PREVIOUS), "m1 w1", "", True),
-        (survey(14, m1=PREVIOUS, w1=OLD, w2=PREVIOUS), "w1", "w1", True),
-        (survey(15, m1=NEW, w1=OLD, down=["w1"]), "w1", "", False),
-        (survey(15, m1=NEW, m2=OLD, m3=NEW), "m2", "m2", False),
+        (survey(15, m1=PREVIOUS, w1=OLD, w2=PREVIOUS), "w1", "w1", True),
+        (survey(16, m1=NEW, w1=OLD, down=["w1"]), "w1", "", False),
+        (survey(16, m1=NEW, m2=OLD, m3=NEW), "m2", "m2", False),
     ],
 )
 def test_hosts_are_selected_by_release_and_level(swarm, hosts, running, is_reversible):
@@ -66,7 +67,7 @@ def test_old_node_outside_the_run_is_named():
     assert (planned["hosts"], planned["left_out"]) == (["m1"], ["w1"])
 
 
-@pytest.mark.parametrize(("level", "hosts", "finished"), [(15, ["w1"], ["m1"]), (None, ["m1", "w1"], [])])
+@pytest.mark.parametrize(("level", "hosts", "finished"), [(16, ["w1"], ["m1"]), (None, ["m1", "w1"], [])])
 def test_interrupted_migration_is_completed_and_never_rolled_back(level, hosts, finished):
     manager, worker = build_node("m1", NEW), build_node("w1", NEW)
     members = {
@@ -84,7 +85,7 @@ def test_interrupted_migration_is_completed_and_never_rolled_back(level, hosts, 
         (survey(11, m1=OLD, w1=OLD, w2=OLD, outside=["w1", "w2"], down=["w2"]), "w1"),
         (survey(11, m1=OLD, m2=OLD, outside=["m2"], down=["m2"]), "m2"),
         (survey(13, m1=OLD, w1=PREVIOUS, outside=["m1"]), "m1"),
-        (survey(14, m1=PREVIOUS, w1="", w2=PREVIOUS, outside=["w1", "w2"]), "w1"),
+        (survey(15, m1=PREVIOUS, w1="", w2=PREVIOUS, outside=["w1", "w2"]), "w1"),
         (survey(None, m1=OLD), "m9"),
     ],
 )
@@ -94,7 +95,7 @@ def test_missing_node_stops_the_upgrade(swarm, missing):
     assert "swarm.cluster.upgrade" in migration_plan.describe_obstacle(swarm)
 
 
-@pytest.mark.parametrize("level", [14, 15])
+@pytest.mark.parametrize("level", [15, 16])
 def test_nodes_of_a_restored_old_backup_stop_nothing(level):
     former = [build_node("m1", ""), build_node("m2", OLD), build_node("w1", OLD, "unknown")]
     swarm = SwarmSurvey({"m1": build_facts(build_node("m1", NEW))}, level, former)
@@ -111,26 +112,29 @@ def test_host_that_the_swarm_has_removed_stops_the_upgrade():
 
 
 @pytest.mark.parametrize(
-    ("swarm", "has_format_1", "playbook"),
+    ("swarm", "has_format_1", "steps"),
     [
-        (survey(11, m1=OLD, w1=OLD), False, "upgrade"),
-        (survey(12, m1=PREVIOUS, w1=PREVIOUS), False, "site"),
-        (survey(3, m1="", w1=""), True, ""),
+        (survey(11, m1=OLD, w1=OLD), False, [("0.12.0", "upgrade"), ("0.13.0", "upgrade")]),
+        (survey(13, m1="0.12.0+a", w1="0.12.0+a"), False, [("0.12.0", "site"), ("0.13.0", "upgrade")]),
+        (survey(14, m1="0.12.0+a", w1=PREVIOUS, w2=OLD, down=["w2"]), False, [("0.13.0", "upgrade")]),
+        (survey(14, m1=PREVIOUS, w1=PREVIOUS), False, [("0.13.0", "site")]),
+        (survey(3, m1="", w1=""), True, []),
     ],
 )
-def test_refusal_for_a_lease_offers_the_way_that_avoids_the_kill(swarm, has_format_1, playbook):
+def test_refusal_for_a_lease_offers_the_way_that_avoids_the_kill(swarm, has_format_1, steps):
     refusal = migration_plan.describe_leases(swarm, {"w1": ["db"]}, has_format_1=has_format_1)
     assert "the tasks of db" in refusal
-    assert (f"ansible-playbook swarm.cluster.{playbook}" in refusal) == bool(playbook)
+    assert re.findall(r"-([\d.]+)/collections ansible-playbook swarm.cluster.(\w+)", refusal) == steps
 
 
 def test_leases_on_other_or_refused_nodes_do_not_matter():
-    swarm = survey(15, m1=NEW, w1=OLD, down=["w1"])
+    swarm = survey(16, m1=NEW, w1=OLD, down=["w1"])
     assert migration_plan.describe_leases(swarm, {"m1": ["db"], "w1": ["db"]}, has_format_1=False) == ""
 
 
 def test_collection_and_agent_agree_on_the_previous_release():
     assert _upgrade.PREVIOUS_COMMIT == released.LATEST
+    assert all(released.RECORDED[step.commit] == step.level for step in migration_plan.STEPS)
     assert features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == _release_check.PREVIOUS
     assert f"int < {features.PREVIOUS}\n" in (COLLECTION / "roles/swarm_agent/tasks/pin.yml").read_text()
 
@@ -139,7 +143,7 @@ def test_collection_and_agent_agree_on_the_previous_release():
     ("words", "refusal"),
     [
         (["swarm.cluster.upgrade", "--check"], "would kill the tasks of db"),
-        (["swarm.cluster.upgrade", "-e", "swarm_agent_feature_level=11"], "pins the feature level at 11"),
+        (["swarm.cluster.upgrade", "-e", "swarm_agent_feature_level=14"], "pins the feature level at 14"),
         (["swarm.cluster.site"], "cannot be replaced one at a time"),
     ],
 )

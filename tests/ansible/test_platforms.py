@@ -17,7 +17,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._platforms import PL
 from ansible_collections.swarm.cluster.plugins.modules import swarm_program, swarm_repository_info
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _portable_python
 
-from devtools import released
 from tests.ansible.test_playbooks import COLLECTION, ROOT
 
 UBUNTU, ROCKY = PLATFORMS["ubuntu"], PLATFORMS["rocky"]
@@ -276,14 +275,9 @@ def test_other_definitions_of_the_repository_are_found(tmp_path):
     assert swarm_repository_info.find_other_sources(layout, AUTO.url) == [f"{tmp_path}/a.list"]
 
 
-@pytest.mark.parametrize(
-    "commit", ["", pytest.param(released.LAST_0_10, marks=pytest.mark.part("unit-long"))]
-)
-def test_program_of_the_migration_has_all_that_it_imports(tmp_path, commit):
-    if commit and not released.is_available(commit):
-        pytest.skip("not applicable: the checkout lacks the released commit")
+def test_program_of_the_migration_has_all_that_it_imports(tmp_path):
     program = tmp_path / "program.zip"
-    source = swarm_takeover.Source(released.check_out(commit) if commit else ROOT)
+    source = swarm_takeover.Source(ROOT)
     program.write_bytes(swarm_takeover.build_program(source))
     with zipfile.ZipFile(program) as archive:
         modules = [name[:-3].replace("/", ".") for name in archive.namelist() if "__" not in name]

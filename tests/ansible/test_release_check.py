@@ -100,7 +100,7 @@ def test_restore_is_not_sent_to_an_old_agent(run, tmp_path):
 def test_previous_release_is_accepted_also_without_its_engine(run):
     responses = describe_manager(features.PREVIOUS)
     assert run(responses, "retry web") == ("", ["GET /swarm", "GET /info", RETRY])
-    responses |= describe_blank_host("0.12.0")
+    responses |= describe_blank_host("0.13.0")
     del responses["GET /info"]
     assert run(responses, "retry web")[0] == ""
 

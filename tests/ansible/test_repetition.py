@@ -110,14 +110,6 @@ def test_only_the_leader_ends_a_doubt(responses, repeats, is_in_doubt):
     assert (sum(waits), attempts.is_in_doubt) == (repeats, is_in_doubt)
 
 
-@pytest.mark.parametrize(
-    "text", ["cannot reach the manager at 10.0.0.1:2378", "leadership was lost before the"]
-)
-def test_lost_leader_of_the_previous_release_is_recognized(text):
-    body = json.dumps({"message": text}).encode()
-    assert client.make_failure(503, body).cause_code == _client._read_cause(body) == "outcome_unknown"
-
-
 def test_old_index_is_read_again(clock):
     source = repetition.KeySource()
     source.note_success("7")

@@ -49,14 +49,14 @@ def write_version(directory, check="true"):
 @pytest.mark.parametrize(
     ("wanted", "current", "reason"),
     [
-        (("0.13.0+a", "true"), ("0.1.0+a", FAILS), ""),
-        (("0.13.0+a", FAILS), ("0.1.0+a", FAILS), "unreadable"),
-        (("0.12.0+a", FAILS), ("0.13.0+a", "true"), "unreadable"),
-        (("0.13.0+a", FAILS), ("0.12.0+a", FAILS), ""),  # the role may be about to correct agent.toml
+        (("0.14.0+a", "true"), ("0.1.0+a", FAILS), ""),
+        (("0.14.0+a", FAILS), ("0.1.0+a", FAILS), "unreadable"),
+        (("0.13.0+a", FAILS), ("0.14.0+a", "true"), "unreadable"),
+        (("0.14.0+a", FAILS), ("0.13.0+a", FAILS), ""),  # the role may be about to correct agent.toml
         (
-            ("0.11.0+a", "true"),
-            ("0.13.0+a", "true"),
-            "the earliest version that these playbooks install is 0.12.0",
+            ("0.12.0+a", "true"),
+            ("0.14.0+a", "true"),
+            "the earliest version that these playbooks install is 0.13.0",
         ),
     ],
 )
@@ -67,19 +67,19 @@ def test_incompatible_version_is_named(tmp_path, wanted, current, reason):
 
 def test_state_is_checked_without_the_pin_that_the_role_removes(tmp_path):
     _upgrade.CONFIGURATION.write_text("feature_level = 12\njoin_port = 2377\n")
-    wanted = write_version(tmp_path / "0.13.0+a", 'xargs <"$6" >&2; exit 1')
+    wanted = write_version(tmp_path / "0.14.0+a", 'xargs <"$6" >&2; exit 1')
     assert _upgrade.find_incompatibility(wanted, tmp_path / "0.10.0+a", "") == "join_port = 2377"
 
 
 @pytest.mark.parametrize(
     ("running", "installed", "role", "pin", "level", "is_due"),
     [
-        ("0.12.0+a", "0.12.0+a", "manager", 14, 14, False),
-        ("0.11.0+a", "0.12.0+a", "worker", 0, None, True),
+        ("0.13.0+a", "0.13.0+a", "manager", 15, 15, False),
+        ("0.12.0+a", "0.13.0+a", "worker", 0, None, True),
         ("", "0.9.0+a", "worker", 0, None, True),
-        ("", "0.12.0+a", "manager", 13, None, True),
-        ("", "0.12.0+a", "worker", 13, None, False),
-        ("0.12.0+a", "0.12.0+a", "manager", 0, 13, True),
+        ("", "0.13.0+a", "manager", 14, None, True),
+        ("", "0.13.0+a", "worker", 14, None, False),
+        ("0.13.0+a", "0.13.0+a", "manager", 0, 14, True),
     ],
 )
 def test_host_is_judged_by_its_release(state, running, installed, role, pin, level, is_due):

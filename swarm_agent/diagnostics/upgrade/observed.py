@@ -1,11 +1,9 @@
-"""Reads what the playbook has observed: the responses of the previous release's API, and the hosts."""
+"""Reads the responses of an earlier release's API, which may lack fields of the previous release."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from typing import NamedTuple
-
-import msgspec
 
 from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.revisions import revision_of
@@ -21,31 +19,12 @@ from swarm_agent.core.store import PendingView, Store
 _SERVICE_LABEL = "com.docker.swarm.service.id"
 
 
-class ObservedHost(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A host's facts and variables. The role's ``required_actions.yml`` fills these fields."""
-
-    is_manager: bool = False
-    firewalls: tuple[str, ...] = ()  # the active ones that its published ports will begin to obey
-    encrypts: bool | None = None  # None: the inventory does not state it
-    states_source_guard: bool = False
-    feature_level: int = 0  # the pin
-    has_wheels: bool = False
-    implied: tuple[str, ...] = ()  # the variables that it gets without stating them
-    has_log_setting: bool = False  # in daemon.json: a size limit, or another driver than json-file
-    haproxy: str = ""  # the output of haproxy -v on a proxy host
-
-
 class ObservedSwarm(NamedTuple):
     view: PendingView  # the services as a leader at the current level will have recorded them
-    spec: ClusterSpec
-    services: list[Service]
-    containers: dict[str, list[Json]]  # by the id of their service
-    tasks: list[Json]
-    nodes: dict[str, str]  # host names by id
-    volumes: list[Json]
-    identities: list[Json]
-    policies: list[Json]
-    hosts: dict[str, ObservedHost]  # by their names in the inventory
+    slots: defaultdict[str, set[int]]  # those with a task, by the id of their service
+    waiting: set[tuple[str, int]]  # the services and slots that already wait for a copy of their data
+    owned: set[str]  # the volumes whose users already wait for their owner
+    shared: set[str]  # the volumes and host paths on shared storage
 
 
 def read_swarm(responses: Json) -> ObservedSwarm:
@@ -53,19 +32,17 @@ def read_swarm(responses: Json) -> ObservedSwarm:
     containers: defaultdict[str, list[Json]] = defaultdict(list)
     for container in responses["containers"]:
         containers[(container.get("Labels") or {}).get(_SERVICE_LABEL, "")].append(container)
-    spec = normalise(responses["spec"], ClusterSpec)
-    view = _build_view(spec, responses["services"], containers)
+    slots: defaultdict[str, set[int]] = defaultdict(set)
+    for task in responses["tasks"]:
+        slots[task["ServiceID"]].add(task.get("Slot", 0))
+    volumes = responses["volumes"]
+    claims = (claim for one in volumes for claim in one.get("Claims") or ())
     return ObservedSwarm(
-        view,
-        spec,
-        list(view.services.all()),
-        containers,
-        responses["tasks"],
-        {node["ID"]: node["Description"].get("Hostname", node["ID"]) for node in responses["nodes"]},
-        responses["volumes"],
-        responses["identities"],
-        responses["policies"],
-        msgspec.convert(responses["hosts"], dict[str, ObservedHost]),
+        _build_view(normalise(responses["spec"], ClusterSpec), responses["services"], containers),
+        slots,
+        waiting={(one["Service"], one["Slot"]) for one in claims if one.get("Awaited")},
+        owned={one["Name"] for one in volumes if one.get("OnDrain")},
+        shared={one["Name"] for one in volumes if {copy["State"] for copy in one["Copies"]} == {"shared"}},
     )
 
 

@@ -21,14 +21,14 @@ scale:
     default: 600
 upgrade:
   cluster_backup:
-    description: For an upgrade from a release before 0.12, the backup to write first, as in C(backup.yml).
+    description: For an upgrade from a release before 0.13, the backup to write first, as in C(backup.yml).
     type: path
   cluster_backup_key:
     description: That backup's key, as in C(backup.yml).
     type: path
   cluster_restart_leased:
     description: >-
-      Whether an upgrade from a release before 0.12 may kill the tasks that have a lease. They start again when
+      Whether an upgrade from a release before 0.13 may kill the tasks that have a lease. They start again when
       the swarm has a leader.
     type: bool
     default: false

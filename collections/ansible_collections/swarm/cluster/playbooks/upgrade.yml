@@ -2,7 +2,7 @@
 # Upgrades the agent to this collection's version and the engine to the newest packages, one host at a time
 # (docs/upgrading.md). A host is drained only for a new engine; -e cluster_engine=false upgrades no engine.
 # The run stops at the first host that fails. An agent that does not work is rolled back.
-# Agents of a release before 0.12 restart together instead, after a backup (cluster_backup, cluster_backup_key).
+# Agents of a release before 0.13 restart together instead, after a backup (cluster_backup, cluster_backup_key).
 # Unless the inventory opts out, the swarm encrypts afterwards, for which all nodes are checked before any change.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
@@ -68,7 +68,7 @@
     - name: Check that the swarm can encrypt, or store its opt-out
       ansible.builtin.import_tasks: tasks/check_encryption.yml
 
-    - name: Upgrade the agents of releases before 0.12
+    - name: Upgrade the agents of releases before 0.13
       ansible.builtin.include_tasks: tasks/migrate_agents.yml
       when: cluster_migration.hosts | length > 0
 

@@ -1,5 +1,5 @@
 ---
-# After plan_migration.yml. Agents of a release before 0.12 cannot run beside this one, so they restart together.
+# After plan_migration.yml. Agents of a release before 0.13 cannot run beside this one, so they restart together.
 - name: Migrate the swarm
   any_errors_fatal: true
   block:

@@ -1,5 +1,5 @@
 ---
-# After plan_encryption.yml, which finds a manager. An upgrade from a release before 0.12 lengthens the period.
+# After plan_encryption.yml, which finds a manager. An upgrade from a release before 0.13 lengthens the period.
 - name: Restore the heartbeat period
   swarm.cluster.swarm_migration:
     step: release

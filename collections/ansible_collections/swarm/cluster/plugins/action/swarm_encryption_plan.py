@@ -2,11 +2,10 @@
 """Decide what a run does about the encryption between nodes.
 
 1. ``swarm_encrypt_networks`` declares it. Without the variable, a stored choice stays, and otherwise the
-   swarm encrypts, unless ``swarm_agent_feature_level`` holds it below the level of that default.
-2. All nodes are checked first if the run may complete the upgrade to that level, or turns encryption on.
-3. A swarm that has the level but still waits is checked again only by an upgrade or a migration, because
-   ``site.yml`` may be what repairs it. Nor is ``readdress.yml`` held up. The leader itself switches only
-   when all tunnels work.
+   swarm encrypts.
+2. All nodes are checked first if an upgrade or a migration begins the encryption, or the variable does.
+3. Other playbooks may be what repairs a swarm that still waits, so they check nothing without the variable.
+   Nor is ``readdress.yml`` held up. The leader itself switches only when all tunnels work.
 4. A run that finds the swarm unencrypted although it should encrypt ends by waiting for that, or fails.
 """
 
@@ -17,21 +16,19 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils._encryption import DEFAULT_LEVEL
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
 from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import DecidingAction, Json, SiteRun
 
 VARIABLE = "swarm_encrypt_networks"
-PIN = "swarm_agent_feature_level"
 
 
-def plan(swarm: Json, playbook: str, *, stated: bool | None, is_pinned: bool) -> Json:
-    """``swarm`` has the state and the feature level. It is empty if the swarm is new, or has no leader."""
+def plan(swarm: Json, playbook: str, *, stated: bool | None) -> Json:
+    """``swarm`` has the state. It is empty if the swarm is new, or has no leader."""
     state = swarm.get("state")
     is_waiting = state in ("pending", "unsupported")
-    is_required = (state == "on" or (state != "off" and not is_pinned)) if stated is None else stated
+    is_required = state != "off" if stated is None else stated
     begins = is_required and (is_waiting or state == "off")
-    is_repair = playbook not in ("upgrade", "migrate") and swarm.get("level", 0) >= DEFAULT_LEVEL
+    is_repair = playbook not in ("upgrade", "migrate")
     checks_nodes = begins and playbook != "readdress" and (bool(stated) or not is_repair)
     return {
         "is_required": is_required,
@@ -39,11 +36,11 @@ def plan(swarm: Json, playbook: str, *, stated: bool | None, is_pinned: bool) ->
         "opts_out": stated is False and state not in (None, "off"),
         "opts_in": bool(stated) and begins,
         "verifies": begins or (is_required and playbook == "upgrade"),
-        "warnings": list(_list_warnings(swarm, stated, is_pinned=is_pinned, checks_nodes=checks_nodes)),
+        "warnings": list(_list_warnings(swarm, stated, checks_nodes=checks_nodes)),
     }
 
 
-def _list_warnings(swarm: Json, stated: bool | None, *, is_pinned: bool, checks_nodes: bool) -> Iterator[str]:
+def _list_warnings(swarm: Json, stated: bool | None, *, checks_nodes: bool) -> Iterator[str]:
     state, plain = swarm.get("state"), "the traffic between the nodes is not encrypted"
     if stated is False and state == "on":
         yield f"{VARIABLE} is false, so this run turns the encryption between the nodes off"
@@ -51,8 +48,6 @@ def _list_warnings(swarm: Json, stated: bool | None, *, is_pinned: bool, checks_
         return
     if state == "off":
         yield f"{plain}, because the swarm has opted out. Set {VARIABLE} to true, or to false to confirm that"
-    elif is_pinned:
-        yield f"{plain}: encryption waits for feature level {DEFAULT_LEVEL}, which {PIN} holds back"
     elif state == "pending" and not checks_nodes:
         yield f"{plain} yet: {swarm['reason']}"
 
@@ -77,13 +72,9 @@ class ActionModule(DecidingAction):
     def decide(self, run: SiteRun) -> Json:
         manager, swarm = find_swarm(run)
         value = next(read_values(run, VARIABLE, run.list_group("managers")), None)
-        levels = read_values(run, PIN, run.list_group("managers", "workers"))
         try:
             stated = None if value is None else boolean(value)
-            is_pinned = swarm.get("state") != "on" and any(0 < int(one) < DEFAULT_LEVEL for one in levels)
-        except (TypeError, ValueError) as error:
-            raise AnsibleActionFail(
-                f"{VARIABLE} must be true or false, and {PIN} a number: {error}"
-            ) from error
-        planned = plan(swarm, run.playbook, stated=stated, is_pinned=is_pinned)
+        except TypeError as error:
+            raise AnsibleActionFail(f"{VARIABLE} must be true or false: {error}") from error
+        planned = plan(swarm, run.playbook, stated=stated)
         return {**planned, "manager": manager}

@@ -11,7 +11,7 @@ from typing import Any
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 
-# What the program imports from the core. An earlier release has no folder core, and may need fewer files.
+# What the program imports from the core.
 _SHARED = (
     "__init__.py",
     "objects/__init__.py",
@@ -27,8 +27,7 @@ def build_program(source: Any) -> bytes:
     package = (zipfile.Path(source.wheel) if source.wheel else source.path) / "swarm_agent"
     files = {file.name for file in (package / "takeover").iterdir()} - {"guard.py"}  # the leader runs that
     names = [f"takeover/{name}" for name in sorted(files) if name.endswith(".py")]
-    shared = (folder + name for folder in ("", "core/") for name in _SHARED)
-    names += [name for name in shared if (package / name).exists()]
+    names += ["__init__.py", *(f"core/{name}" for name in _SHARED)]
     program = io.BytesIO()
     with zipfile.ZipFile(program, "w", zipfile.ZIP_DEFLATED) as archive:
         for name in names:

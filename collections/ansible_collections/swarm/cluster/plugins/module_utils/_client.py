@@ -306,11 +306,8 @@ def _detail(text, key):
 
 
 def _read_cause(text):
-    """The cause of an error response. The previous release has only sentences for a leader that is lost or missing."""
-    message = _message(text)
-    if "cannot reach the manager at" in message or "leadership was lost before" in message:
-        return "outcome_unknown"
-    return _detail(text, "cause") or ("no_leader" if _leaderless(message) else "")
+    """The cause of an error response. An error that came by RPC has none, even if the leader is missing."""
+    return _detail(text, "cause") or ("no_leader" if _leaderless(_message(text)) else "")
 
 
 def _leaderless(error):

@@ -3,14 +3,11 @@
 
 from __future__ import annotations
 
-import re
 from typing import NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 Missing = tuple[str, str]  # kind and name
-# The previous release has no typed conflict for the secret of a backup.
-_BACKUP_SECRET = re.compile(r"labels \S+: secret not found: ([\w.-]+)")
 _DECLARABLE = ("secret", "config", "network", "backup target")
 
 
@@ -25,8 +22,6 @@ class Conflict(NamedTuple):
 
 def list_conflicts(error: ApiError) -> list[Conflict]:
     """Return all causes of an error, or none."""
-    if not error.conflicts and (found := _BACKUP_SECRET.search(str(error))):
-        return [Conflict("missing", "secret", found[1])]
     return [Conflict(one["Reason"], one["Kind"], one["Name"], one["Holder"]) for one in error.conflicts]
 
 

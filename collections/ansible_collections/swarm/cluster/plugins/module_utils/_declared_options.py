@@ -5,8 +5,7 @@
    specification, and later tasks add the options that they state.
 2. Without the label, nobody knows who has set an option, so all count as declared, except the count.
 3. An omitted option matters only if resetting it would change the service.
-4. A stack's service gets no label, because its file declares options too. The stack policies of 0.12 would
-   also refuse it.
+4. A stack's service gets no label, because its file declares options too.
 """
 
 from __future__ import annotations

@@ -12,7 +12,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _l
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 
 LABEL = "swarm-agent.encrypted"
-DEFAULT_LEVEL = 15  # the first feature level that encrypts without the label
 OPT_OUT = "To leave the traffic between the nodes unencrypted instead, set swarm_encrypt_networks: false"
 # For a temporary network namespace.
 KERNEL_TEST = "ip link add probe0 type wireguard"
@@ -24,8 +23,8 @@ TUN = Path("/dev/net/tun")
 def read_state(client: Client, swarm: dict[str, Any]) -> dict[str, Any]:
     """Return the swarm's ``state``, the ``reason`` why it is pending, and its feature ``level``.
 
-    ``swarm`` is that section of a manager's ``/info``. The state is on, off, pending, or unsupported if the
-    manager's release has no default. Raises ApiError.
+    ``swarm`` is that section of a manager's ``/info``. The state is on, off, pending, or unsupported with a
+    manager before 0.13. Raises ApiError.
     """
     labels = ((swarm.get("Cluster") or {}).get("Spec") or {}).get("Labels") or {}
     found = {"level": swarm.get("FeatureLevel", 1), "reason": ""}

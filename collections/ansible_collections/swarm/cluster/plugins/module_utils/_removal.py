@@ -6,7 +6,6 @@ A move is only suggested after the swarm has accepted it in a dry run.
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Collection
 from typing import Any
@@ -17,7 +16,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._volumes import buil
 
 Json = dict[str, Any]
 MAX_TARGETS = 10  # that are tried for each volume
-_TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 
 def is_owned(volume: Json, node_id: str) -> bool:
@@ -25,27 +23,11 @@ def is_owned(volume: Json, node_id: str) -> bool:
     return bool(volume.get("OwnerID") == node_id and volume["OnDrain"] and volume["Epoch"])
 
 
-def list_waiting_claims(volume: Json, node_id: str, specs: dict[str, Json]) -> list[Json]:
-    """Return the claims whose next task would wait for the node, even if none is wanted now.
-
-    ``specs``: those of all services, by name.
-    """
+def list_waiting_claims(volume: Json, node_id: str) -> list[Json]:
+    """Return the claims whose next task would wait for the node, even if none is wanted now."""
     if volume.get("OnDrain"):  # the owner decides
         return []
-    return [
-        claim
-        for claim in volume["Claims"]
-        if claim["NodeID"] == node_id
-        and not claim["Deleted"]
-        and (spec := specs.get(claim["Service"]))
-        and (claim["Awaited"] if "Awaited" in claim else _is_awaited_by_label(volume, claim, spec))
-    ]
-
-
-def _is_awaited_by_label(volume: Json, claim: Json, spec: Json) -> bool:
-    """Decide for the previous release, in which tasks wait only with a label."""
-    is_mounted = any(_matches(source, volume["Name"]) for source in _maintenance.list_local_volumes(spec))
-    return is_mounted and (claim["Pending"] or _requires_its_data(spec))
+    return [one for one in volume["Claims"] if one["NodeID"] == node_id and one["Awaited"] and not one["Deleted"]]
 
 
 def is_only_global_copy(volume: Json, node_id: str, specs: dict[str, Json], leaving: Collection[str]) -> bool:
@@ -65,18 +47,6 @@ def name_data(volumes: list[Json]) -> str:
     names = [volume["Name"] for volume in volumes if volume["Name"] not in paths]
     kinds = (("volume", names), ("host path", paths))
     return " and ".join(f"{kind} {', '.join(found)}" for kind, found in kinds if found)
-
-
-def _requires_its_data(spec: Json) -> bool:
-    labels = spec.get("Labels") or {}
-    is_labelled = any(
-        label.startswith(("swarm-agent.volume.", "swarm-agent.standby-group")) for label in labels
-    )
-    return is_labelled or labels.get(_maintenance.AFFINITY_LABEL) == "require"
-
-
-def _matches(source: str, name: str) -> bool:
-    return bool(re.fullmatch(".*".join(map(re.escape, _TEMPLATE.split(source))), name))
 
 
 def list_diverged(volumes: list[Json], node_id: str) -> list[str]:

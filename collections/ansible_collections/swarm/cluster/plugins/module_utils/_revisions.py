@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
@@ -26,18 +26,10 @@ def roll_back(client: Client, service: Json, number: int | None, force: Json) ->
         query = {"version": service["Version"]["Index"], "rollback": "previous", **force}
         answer = client.change("POST", f"/services/{service['ID']}/update", query, service["Spec"])
     else:
-        _send_revision(client, service["ID"], {"to": number, **force})
+        client.change("POST", f"/swarm-agent/services/{service['ID']}/rollback", {"to": number, **force})
     before, after = ({"revision": one["Number"], "image": one["Image"]} for one in (current, target))
     result = {"changed": True, "changes": ["Rollback"], "diff": {"before": before, "after": after}}
     return {**result, "service": service}, (answer or {}).get("Warnings") or []
-
-
-def _send_revision(client: Client, service_id: str, query: Json) -> None:
-    try:
-        client.change("POST", f"/swarm-agent/services/{service_id}/rollback", query)
-    except ApiError as error:
-        if not (client.check_mode and error.status == 404):  # the previous release has no such dry run
-            raise
 
 
 def _choose(revisions: list[Json], number: int) -> Json | None:

@@ -32,8 +32,8 @@ CHECK_TIMEOUT_S = 300
 STANDBY_TIMEOUT_S = 30
 RESTART_S = 240  # how long the leader waits for a restarting agent; enough for a rollback too
 ANNOUNCE_TIMEOUT_S = 60  # the agent's own timeout is shorter, except on a very slow host
-PREVIOUS_NAME = "0.12.0"  # the only release that can run beside this one
-PREVIOUS_COMMIT = "77386e4f"
+PREVIOUS_NAME = "0.13.0"  # the only release that can run beside this one
+PREVIOUS_COMMIT = "58d86d0ce"
 _PIN = re.compile(r"^[ \t]*feature_level[ \t]*=[ \t]*(\d+).*$", re.MULTILINE)
 
 

@@ -93,9 +93,7 @@ def judge(client: _client.Client, encryption: Json, *, is_partial: bool) -> tupl
         if is_partial:
             return f"{UNENCRYPTED} yet. Encryption begins when all nodes are upgraded.", ""
         return "", f"encryption has not begun: {encryption['reason'] or 'not all nodes are upgraded'}"
-    if encryption["state"] == "unsupported":
-        return f"{UNENCRYPTED}, because the installed release does not encrypt by default.", ""
-    return "", f"encryption has not begun: {encryption['reason'] or 'the feature level is too low'}"
+    return "", f"encryption has not begun: {encryption['reason'] or 'the leader has not switched yet'}"
 
 
 def inspect(client: _client.Client, wait_s: float, *, is_partial: bool = False) -> Json:

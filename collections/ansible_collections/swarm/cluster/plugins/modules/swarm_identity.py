@@ -121,7 +121,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _out
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 PATH = "/swarm-agent/identities"
-OWNER_LEVEL = 15
 OPTIONS = {
     "state": {"type": "str", "choices": ["present", "revoked", "absent"]},
     "role": {"type": "str", "choices": ["viewer", "deployer", "admin"]},
@@ -167,12 +166,10 @@ def locate(name: str) -> str:
 
 def declare(client: _client.Client, name: str, options: dict[str, Any], found: Any, owner: str | None) -> Any:
     fields = {"Role": "role", "Stacks": "stacks", "Expires": "expires", "SSHKeys": "ssh_keys"}
+    fields |= {"Services": "services", "PrivilegedServices": "privileged_services"}
     body = {field: options[key] for field, key in fields.items()}
-    for field, key in (("Services", "services"), ("PrivilegedServices", "privileged_services")):
-        if options[key] or (options[key] is not None and found and found.get(field)):  # 0.12 refuses them
-            body[field] = options[key]
     answer = client.change("POST", locate(name), body={**body, "Owner": owner} if owner else body)
-    states = {key["Fingerprint"]: key.get("State", "active") for key in found["Keys"]} if found else {}
+    states = {key["Fingerprint"]: key["State"] for key in found["Keys"]} if found else {}
     # In check mode, the swarm has not resumed it, and would refuse the confirmation.
     is_undecided = client.check_mode and owner and found and found["Suspended"]
     for key in () if is_undecided else options["confirmed_keys"] or ():
@@ -201,7 +198,7 @@ def apply(client: _client.Client, name: str, options: Any, found: Any, owner: st
     return client.call("POST", f"{locate(name)}/revoke", body={})
 
 
-def describe_unlisted(unlisted: list[Any], owner: str | None, level: int) -> list[str]:
+def describe_unlisted(unlisted: list[Any], owner: str | None) -> list[str]:
     """Return warnings about the unlisted identities that keep their access, except those of other owners."""
     warnings = [
         f"identity {one['Name']} keeps its access, because these owners still declare it: {', '.join(others)}"
@@ -211,9 +208,8 @@ def describe_unlisted(unlisted: list[Any], owner: str | None, level: int) -> lis
     if names := [
         one["Name"] for one in unlisted if not one.get("Suspended") and not (owner and one["Owners"])
     ]:
-        cause = f", because a suspension needs feature level {OWNER_LEVEL}" if level < OWNER_LEVEL else ""
         warnings.append(
-            f"these identities are not declared, and keep their access: {', '.join(names)}{cause}. "
+            f"these identities are not declared, and keep their access: {', '.join(names)}. "
             "Declare them, with state absent to remove them"
         )
     return warnings
@@ -225,20 +221,15 @@ def settle(module: AnsibleModule) -> dict[str, Any]:
         raise _client.ApiError("the name of an identity is empty")
     if module.params["owner"] is not None:
         _workload_record.check_owner(module.params["owner"])
-    level = _client.require_manager(client)["Swarm"]["FeatureLevel"]
-    owner = module.params["owner"] if level >= OWNER_LEVEL else None
+    _client.require_manager(client)
+    owner = module.params["owner"]
     found = {one["Name"]: one for one in client.get(PATH)}
     unlisted = [one for name, one in found.items() if name not in wanted]
     withdrawn = [one["Name"] for one in unlisted if owner and owner in one["Owners"]]
     shared = find_shared_keys(wanted)
     changes = []
     errors = [f"identity {name}: one of its SSH keys is also listed for {shared[name]}" for name in shared]
-    early = [name for name, options in wanted.items() if options["services"] and level < OWNER_LEVEL]
-    errors += [
-        f"identity {name}: services need feature level {OWNER_LEVEL}: run the playbook swarm.cluster.upgrade"
-        for name in early
-    ]
-    for name in (*(one for one in wanted if one not in (*shared, *early)), *withdrawn):
+    for name in (*(one for one in wanted if one not in shared), *withdrawn):
         try:
             answer = apply(client, name, wanted.get(name), found.get(name), owner)
         except _client.Unreachable:
@@ -252,7 +243,7 @@ def settle(module: AnsibleModule) -> dict[str, Any]:
     if errors:
         module.fail_json(msg=f"swarm_identity: {'; '.join(errors)}", changed=bool(changes), changes=changes)
     if module.params["identities"] is not None:
-        for warning in describe_unlisted(unlisted, owner, level):
+        for warning in describe_unlisted(unlisted, owner):
             module.warn(warning)
     return {"changed": bool(changes), "changes": changes, "diff": {"prepared": "\n".join(changes)}}
 

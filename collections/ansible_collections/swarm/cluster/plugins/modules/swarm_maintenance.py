@@ -219,12 +219,11 @@ class MaintenanceModule:
 
     def list_awaited(self) -> list[Json]:
         """The volumes on the node that tasks would wait for."""
-        specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
         return [
             volume
             for volume in self.client.get("/swarm-agent/volumes")
             if _removal.is_owned(volume, self.node_id)
-            or _removal.list_waiting_claims(volume, self.node_id, specs)
+            or _removal.list_waiting_claims(volume, self.node_id)
         ]
 
     def list_global_only(self) -> list[Json]:

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_migration
-short_description: (Internal) Run one step of the upgrade from a release before 0.12
+short_description: (Internal) Run one step of the upgrade from a release before 0.13
 version_added: 0.2.0
 description:
-  - Agents of a release before 0.12 cannot run beside this one, so C(upgrade.yml) restarts them together.
+  - Agents of a release before 0.13 cannot run beside this one, so C(upgrade.yml) restarts them together.
   - Internal to this collection's roles and playbooks.
 extends_documentation_fragment:
   - swarm.cluster.attributes

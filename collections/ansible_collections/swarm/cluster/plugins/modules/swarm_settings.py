@@ -58,7 +58,7 @@ options:
         type: str
       dns_provider:
         description:
-          - The DNS provider for DNS-01, such as V(cloudflare), or V(ddns) for RFC 2136. It needs feature level 15.
+          - The DNS provider for DNS-01, such as V(cloudflare), or V(ddns) for RFC 2136.
         type: str
         version_added: 0.13.0
       dns_secret:
@@ -441,7 +441,7 @@ def configure_acme(client, acme):
     names = {"directory": "Directory", "email": "Email", "ca_cert": "CACert", "eab_key_id": "EABKeyID", "eab_hmac_key": "EABHMACKey"}
     body = dict({name: acme[option] or "" for option, name in names.items()}, AgreeToTerms=acme["agree_to_terms"])
     dns = {"dns_provider": "DNSProvider", "dns_secret": "DNSSecret", "dns_names": "DNSNames", "dns_resolvers": "DNSResolvers"}
-    body.update({name: acme[option] for option, name in dns.items() if acme[option]})  # the previous release refuses these fields
+    body.update({name: acme[option] for option, name in dns.items() if acme[option]})
     return client.change("POST", "/swarm-agent/acme", body=body)["Changes"]
 
 

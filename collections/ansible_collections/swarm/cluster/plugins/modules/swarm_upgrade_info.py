@@ -10,7 +10,7 @@ module: swarm_upgrade_info
 short_description: (Internal) List the required actions of an upgrade that concern this swarm
 version_added: 0.13.0
 description:
-  - Applies the new version's rules to the state and the hosts of a swarm below feature level 15.
+  - Applies the new version's rules to the state of a swarm whose upgrade is not complete.
   - Must run on a manager. What cannot be read gets a warning, so that it does not prevent an upgrade.
   - Internal to this collection's playbooks.
 extends_documentation_fragment:
@@ -24,10 +24,6 @@ attributes:
   idempotent:
     support: full
 options:
-  hosts:
-    description: The facts and variables that the rules need, by the host's name.
-    type: dict
-    default: {}
   python:
     description: The installed agent's Python, which has the packages that the rules need.
     type: path
@@ -50,7 +46,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 actions:
-  description: The services, stacks, hosts or identities that each action concerns, by its title.
+  description: The services or volumes that each action concerns, by its title.
   returned: success
   type: dict
 lines:
@@ -88,15 +84,15 @@ def list_containers(module: AnsibleModule, client: _client.Client, nodes: list[A
         except ApiError as error:
             module.warn(
                 f"cannot list the containers on {node['Description']['Hostname']}, so the required "
-                f"actions may omit services with anonymous volumes or health checks there: {error}"
+                f"actions may omit services with anonymous volumes there: {error}"
             )
 
 
-def list_objects(client: _client.Client, kind: str) -> list[dict[str, Any]]:
+def list_volumes(client: _client.Client) -> list[dict[str, Any]]:
     try:
-        return list(client.get(f"/swarm-agent/{kind}"))
+        return list(client.get("/swarm-agent/volumes"))
     except ApiError as error:
-        if error.status != HTTPStatus.NOT_FOUND:  # the first releases lack these objects
+        if error.status != HTTPStatus.NOT_FOUND:  # the first releases lack this route
             raise
         return []
 
@@ -109,8 +105,7 @@ def fetch_report(module: AnsibleModule, client: _client.Client) -> dict[str, Any
         "services": client.get("/services"),
         "tasks": client.get("/tasks", {"filters": json.dumps({"desired-state": ["running"]})}),
         "containers": list(list_containers(module, client, nodes)),
-        **{kind: list_objects(client, kind) for kind in ("volumes", "identities", "policies")},
-        "hosts": module.params["hosts"],
+        "volumes": list_volumes(client),
     }
     with tempfile.NamedTemporaryFile(suffix=".zip") as program:
         program.write(base64.b64decode(module.params["program"]))
@@ -124,7 +119,6 @@ def fetch_report(module: AnsibleModule, client: _client.Client) -> dict[str, Any
 def main() -> None:
     spec = {
         **_client.ARGUMENTS,
-        "hosts": {"type": "dict", "default": {}},
         "python": {"type": "path", "default": "/opt/swarm-agent/current/bin/python3"},
         "source": {"type": "str"},
         "program": {"type": "str", "no_log": True},

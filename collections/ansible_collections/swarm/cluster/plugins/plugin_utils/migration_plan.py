@@ -11,12 +11,28 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _upgrade
 
 Json = dict[str, Any]
+
+
+class SteppingRelease(NamedTuple):
+    """A release whose playbook upgrades one host at a time, from the release before it or an earlier one."""
+
+    name: str
+    commit: str
+    level: int
+
+
+# The first does so from every release after format 1.
+STEPS = (
+    SteppingRelease("0.12.0", "77386e4f", 14),
+    SteppingRelease(_upgrade.PREVIOUS_NAME, _upgrade.PREVIOUS_COMMIT, _release_check.PREVIOUS),
+)
 
 
 class SwarmSurvey(NamedTuple):
@@ -84,7 +100,7 @@ def describe_obstacle(survey: SwarmSurvey) -> str:
     if not names and not survey.is_old:
         return ""
     return (
-        f"the upgrade from a release before 0.12 is due or unfinished on {', '.join(names) or 'the managers'}"
+        f"the upgrade from a release before 0.13 is due or unfinished on {', '.join(names) or 'the managers'}"
         ", so agents cannot be replaced one at a time: run the playbook swarm.cluster.upgrade. It needs "
         f"swarm_agent_feature_level to be unset, or {_release_check.PREVIOUS} at least"
     )
@@ -121,7 +137,7 @@ def list_absences(survey: SwarmSurvey, absent_managers: Sequence[str]) -> Iterat
         missing = list(absent_managers)
     if missing:
         yield (
-            "The upgrade from a release before 0.12 needs these nodes, which are missing from this run: "
+            "The upgrade from a release before 0.13 needs these nodes, which are missing from this run: "
             f"{', '.join(missing)}. Start them, list them in the inventory, and run the playbook without "
             "--limit. A lost worker may be missing once it is down, so demote a lost manager: "
             "docker node demote NAME"
@@ -134,28 +150,41 @@ def list_absences(survey: SwarmSurvey, absent_managers: Sequence[str]) -> Iterat
         )
 
 
+def _parse_release(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)[:2]))
+
+
+def _list_rolling_commands(survey: SwarmSurvey) -> Iterator[str]:
+    """Yield the commands that bring the swarm to the previous release without stopping all agents."""
+    versions = ((node.get("Description") or {}).get("AgentVersion") for node in filter(_is_up, survey.nodes))
+    oldest = min(_parse_release(version or "") for version in versions)
+    for step in STEPS:
+        is_installed = oldest >= _parse_release(step.name)
+        if is_installed and (survey.level or 0) >= step.level:
+            continue
+        # Only site.yml removes the pin from hosts that have that release already.
+        playbook = "site -i hosts.ini" if is_installed else "upgrade -i hosts.ini -e cluster_engine=false"
+        folder = f"../swarm-agent-{step.name}"
+        yield f'git clone "$REPO" {folder}'
+        yield f"git -C {folder} checkout {step.commit}"
+        yield f"ANSIBLE_COLLECTIONS_PATH={folder}/collections ansible-playbook swarm.cluster.{playbook}"
+
+
 def describe_leases(survey: SwarmSurvey, leased: Mapping[str, Sequence[str]], *, has_format_1: bool) -> str:
     """Return the refusal for the tasks that the restart would kill; "" if there are none."""
     names = sorted({name for node in plan(survey)["running"] for name in leased.get(node, ())})
     if not names:
         return ""
     cause = (
-        "The upgrade from a release before 0.12 stops the agents together. That would kill the tasks of "
+        "The upgrade from a release before 0.13 stops the agents together. That would kill the tasks of "
         f"{', '.join(names)}, because their lease ends after 12 seconds without a leader."
     )
     lines = [cause]
-    if not has_format_1:  # for which the previous release stops all agents too
-        # Only site.yml removes the pin from hosts that have that release already.
-        playbook = "upgrade" if any(map(_is_too_old, survey.nodes)) else "site"
-        folder = "../swarm-agent-" + _upgrade.PREVIOUS_NAME
-        options = "-i hosts.ini" + (" -e cluster_engine=false" if playbook == "upgrade" else "")
-        command = f"ansible-playbook swarm.cluster.{playbook} {options}"
+    if not has_format_1:  # for which every later release stops all agents
         lines += [
-            f"To avoid that, first upgrade to {_upgrade.PREVIOUS_NAME}, which takes one host at a time.",
+            "To avoid that, first upgrade with the playbooks of earlier releases, one host at a time.",
             "With your inventory, and the URL of this project's repository in REPO, run:",
-            f'  git clone "$REPO" {folder}',
-            f"  git -C {folder} checkout {_upgrade.PREVIOUS_COMMIT}",
-            f"  ANSIBLE_COLLECTIONS_PATH={folder}/collections {command}",
+            *(f"  {command}" for command in _list_rolling_commands(survey)),
             "Then run this playbook again.",
         ]
     lines.append("To accept that these tasks are killed and start again, add -e cluster_restart_leased=true")

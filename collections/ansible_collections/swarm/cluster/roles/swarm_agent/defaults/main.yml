@@ -3,8 +3,8 @@
 # the agent shipped with the collection.
 swarm_agent_source: ""
 
-# The only version that may be installed: a release, such as 0.13.0, or a build as swarmctl shows it, such as
-# 0.13.0+23171ab44d44. A run that would install another one stops before any change. Empty allows any.
+# The only version that may be installed: a release, such as 0.14.0, or a build as swarmctl shows it, such as
+# 0.14.0+23171ab44d44. A run that would install another one stops before any change. Empty allows any.
 swarm_agent_version: ""
 
 # Directory on the controller with pre-downloaded wheels and the portable Python, for offline installation.
@@ -83,7 +83,7 @@ swarm_agent_timing: lan
 # New advertise address of a host whose address changed after it joined. readdress.yml sets it.
 swarm_agent_advertise_addr: ""
 
-# Maximum feature level. 14 keeps a downgrade to 0.12 possible, and 0 selects the latest.
+# Maximum feature level. 15 keeps a downgrade to 0.13 possible, and 0 selects the latest.
 swarm_agent_feature_level: 0
 
 # Raft log entries to skip, as INDEX:DIGEST from the agent's log. Only for recovery when all managers fail on

@@ -15,8 +15,8 @@ argument_specs:
         default: ""
       swarm_agent_version:
         description: >-
-          The only version that may be installed, as a release such as V(0.13.0), or as a build such as
-          V(0.13.0+23171ab44d44). A run that would install another one stops before any change. Empty allows any.
+          The only version that may be installed, as a release such as V(0.14.0), or as a build such as
+          V(0.14.0+23171ab44d44). A run that would install another one stops before any change. Empty allows any.
         type: str
         default: ""
         version_added: 0.13.0
@@ -158,7 +158,7 @@ argument_specs:
         type: str
         default: ""
       swarm_agent_feature_level:
-        description: Maximum feature level. 14 keeps a downgrade to 0.12 possible, and 0 selects the latest.
+        description: Maximum feature level. 15 keeps a downgrade to 0.13 possible, and 0 selects the latest.
         type: int
         default: 0
       swarm_agent_generic_resources:

@@ -5,7 +5,7 @@
 - name: Check that the agent can be replaced alone
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} has a release before 0.12 or its feature level, or the upgrade from there is unfinished.
+      {{ inventory_hostname }} has a release before 0.13 or its feature level, or the upgrade from there is unfinished.
       Its agent cannot be replaced alone: run the playbook swarm.cluster.upgrade
   any_errors_fatal: true
   when: ansible_facts.cluster_host.migration.values() is any

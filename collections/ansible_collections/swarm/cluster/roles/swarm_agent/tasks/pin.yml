@@ -3,7 +3,7 @@
   ansible.builtin.fail:
     msg: >-
       {{ inventory_hostname }} pins the feature level at {{ swarm_agent_feature_level }}, but this release raises a swarm
-      to level 14 at least, which ends the way back to releases before 0.12. Set swarm_agent_feature_level to 14 to keep
-      a downgrade to 0.12 possible, or to 0 for no pin, and run the playbook swarm.cluster.upgrade
+      to level 15 at least, which ends the way back to releases before 0.13. Set swarm_agent_feature_level to 15 to keep
+      a downgrade to 0.13 possible, or to 0 for no pin, and run the playbook swarm.cluster.upgrade
   any_errors_fatal: true
-  when: 0 < swarm_agent_feature_level | int < 14
+  when: 0 < swarm_agent_feature_level | int < 15

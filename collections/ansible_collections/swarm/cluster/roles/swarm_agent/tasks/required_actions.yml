@@ -1,45 +1,42 @@
 ---
 # For a play with all hosts, after their facts. Changes nothing.
-- name: Read the release of HAProxy
-  ansible.builtin.command:
-    argv: [/usr/sbin/haproxy, -v]
-  timeout: 60
-  check_mode: false
-  changed_when: false
-  failed_when: false
-  register: swarm_agent_haproxy
-  when: ansible_facts.cluster_host.proxy.installed
-
-# These are the fields of ObservedHost. hostvars lack the role's defaults, so they show what the inventory states.
-- name: Collect the host's facts and variables for the required actions
-  ansible.builtin.set_fact:
-    swarm_agent_observed:
-      is_manager: "{{ inventory_hostname in q('swarm.cluster.swarm_hosts', 'managers') }}"
-      firewalls: >-
-        {{ swarm_agent_facts.firewall.active
-           if swarm_agent_facts.firewall.is_bypassed | default(false) and swarm_agent_obey_firewall | bool else [] }}
-      encrypts: "{{ none if swarm_encrypt_networks | default(none) is none else swarm_encrypt_networks | bool }}"
-      states_source_guard: "{{ swarm_source_guard | default(none) is not none }}"
-      feature_level: "{{ swarm_agent_feature_level | int }}"
-      has_wheels: "{{ swarm_agent_wheels is truthy }}"
-      implied: >-
-        {{ swarm_agent_implied | dict2items | selectattr('value') | map(attribute='key')
-           | reject('in', hostvars[inventory_hostname]) }}
-      has_log_setting: >-
-        {{ swarm_agent_facts.daemon_json.settings['log-driver'] | default('json-file') != 'json-file'
-           or swarm_agent_facts.daemon_json.settings['log-opts']['max-size'] is defined }}
-      haproxy: "{{ swarm_agent_haproxy.stdout_lines[0] | default('') }}"
-  vars:
-    swarm_agent_facts: "{{ ansible_facts.cluster_host }}"
+# Only the rules of 0.13.0 can find whom its actions concern. A test keeps these titles equal to the changelog's.
+- name: Name the required actions of 0.13.0
+  ansible.builtin.debug:
+    msg:
+      - This swarm has agents or a feature level from before 0.13.0, so all required actions of 0.13.0 in CHANGELOG.md apply.
+      - "The upgrade cannot be undone. These changes can stop a service or close a port:"
+      - "  Published ports obey ufw and firewalld"
+      - "  All traffic between nodes is encrypted"
+      - "  swarm_encrypt_networks: false turns encryption off"
+      - "  A replica waits for its data"
+      - "  A data directory has one database server"
+      - "  The source guard is on"
+      - "  Anonymous volumes and the volumes of images outlive their task"
+      - "  A replica with data keeps its host name"
+      - "  A routed service without data starts its new task first"
+      - "  A release that serves only errors fails"
+      - "  Backups stop RabbitMQ and Gitea"
+      - "  A new volume with backups waits while its repository cannot be read"
+      - "  A task does not start in an empty host directory whose disk is not mounted"
+      - "  A play gives a service the current content of its secrets and configs"
+      - "  The proxy keeps its connections to tasks"
+      - "To list the services and hosts that they concern, set REPO to the URL of this project's repository, and run:"
+      - '  git clone "$REPO" ../swarm-agent-0.13.0'
+      - "  git -C ../swarm-agent-0.13.0 checkout 58d86d0ce"
+      - "  ANSIBLE_COLLECTIONS_PATH=../swarm-agent-0.13.0/collections ansible-playbook swarm.cluster.upgrade -i hosts.ini --check"
+  run_once: true
+  when: swarm_agent_inspected | selectattr('ansible_facts.cluster_host.migration.is_due') | length > 0
+  vars: &inspected
+    swarm_agent_inspected: "{{ ansible_play_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected }}"
 
 - name: Find the required actions that concern this swarm
   swarm.cluster.swarm_upgrade_info:
     python: "{{ swarm_agent_directory }}/current/bin/python3"
     source: "{{ swarm_agent_found }}"
-    hosts: "{{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, 'swarm_agent_observed'))) }}"
   register: swarm_agent_preview
   vars:
-    swarm_agent_inspected: "{{ ansible_play_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected }}"
+    <<: *inspected
     swarm_agent_active_managers: >-
       {{ swarm_agent_inspected | selectattr('ansible_facts.cluster_host.swarm.manager')
          | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}

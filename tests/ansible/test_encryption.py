@@ -12,7 +12,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.modules import swarm_encryption_info
 from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, port_verdict
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import ENCRYPTED
 from tests.ansible import test_port_plan
 from tests.ansible.fake_hosts import run_playbook, write_members
@@ -211,8 +210,8 @@ def run_unencrypted(folder, state, playbook, *words, workers="", **results):
 
 
 @pytest.mark.part("unit-long")
-def test_site_stops_before_the_upgrade_for_an_unlisted_node_that_is_down(tmp_path):
-    run = run_unencrypted(tmp_path, OLD, "site")
+def test_upgrade_stops_for_an_unlisted_node_that_is_down(tmp_path):
+    run = run_unencrypted(tmp_path, OLD, "upgrade")
     assert (run.code, "cluster_remove=old." in run.output) == (2, True)
     assert run.list_calls()[-1] == ("m1", "swarm_port_probe")
 

@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import http.client
-import json
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _repetition

@@ -23,7 +23,6 @@ from tests.lib.sim_project import Project
 
 SEED = 2  # not the recording's, which would generate the same ids again
 PGDATA = "/var/lib/postgresql/data"
-WAITS = "A replica waits for its data"
 NEWLY_WAITING = {
     "archive": 'volume "archive"',
     "db-anonymous": f"its files in {PGDATA}",
@@ -99,17 +98,12 @@ def swarm(tmp_path):
         yield upgraded
 
 
-def test_preview_lists_the_services_that_will_begin_to_wait(tmp_path):
+def test_preview_runs_the_new_rules_and_changes_nothing(tmp_path):
     with upgrade(tmp_path, features.PREVIOUS) as swarm:
         assert swarm.apply("swarm_upgrade_info")["needs_program"]
         result = swarm.preview(check=True)
-        assert (result["actions"][WAITS], result["warnings"], result["changed"]) == (NEWLY_WAITING, [], False)
-        assert result["actions"]["Keys need confirmation after a restore"] == {"support": ""}
-        assert '    db-named: volume "orders"' in result["lines"]
-
-        label = {"swarm-agent.volume-affinity": "prefer"}
-        swarm.wait_for(swarm.cluster.update("db-named", lambda spec: spec.update(Labels=label)))
-        assert swarm.preview()["actions"][WAITS].keys() == NEWLY_WAITING.keys() - {"db-named"}
+        assert (result["warnings"], result["changed"]) == ([], False)
+        assert result["lines"][-1].endswith("CHANGELOG.md.")
         swarm.assert_nothing_has_changed()
 
         result = swarm.preview(python="/bin/false")

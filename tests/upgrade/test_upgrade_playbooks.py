@@ -262,7 +262,9 @@ def check_failed_upgrade_is_rolled_back(swarm):
 
 def check_preview(swarm, *words):
     output = run_playbook(swarm, *UPGRADE, "--check", *words)
-    assert re.search(r"shop_db: volume \S+shop_db", output)
+    is_old = not any(version.startswith("0.13.") for version in list_versions(swarm))
+    assert bool(re.search(r"shop_db: volume \S+shop_db", output)) == is_old
+    assert ("all required actions of 0.13.0" in output) == is_old
     assert ("cannot list the" in output) == (swarm.commit == released.FORMAT_1)
 
 
@@ -292,7 +294,7 @@ def list_completed_runs(swarm):
 def check_downgrade_is_refused(swarm):
     before = list_versions(swarm)
     words = ("--limit", swarm.hosts.name(2), "-e", f"swarm_agent_source={swarm.checkout}")
-    assert "these playbooks install is 0.12.0" in run_playbook(swarm, "site.yml", *words, fails=True)
+    assert "these playbooks install is 0.13.0" in run_playbook(swarm, "site.yml", *words, fails=True)
     assert list_versions(swarm) == before
 
 
@@ -323,7 +325,7 @@ def check_late_worker_is_refused_and_upgraded(swarm, *words):
     number, pid = swarm.numbers[-1], "systemctl show --property MainPID --value swarm-agent"
     managers = [swarm.hosts.ssh(manager, pid) for manager in swarm.numbers[:-1]]
     swarm.hosts.ssh(number, "systemctl start swarm-agent")
-    log = "journalctl -u swarm-agent | grep -c 'before 0.12 are refused' || true"
+    log = "journalctl -u swarm-agent | grep -c 'before 0.13 are refused' || true"
     wait_for("the refusal", lambda: int(swarm.hosts.ssh(number, log)), timeout=120, every=2)
     assert read_state(swarm, number) == "down"
     run_playbook(swarm, *UPGRADE, "--limit", swarm.hosts.name(number), *words)
@@ -334,14 +336,16 @@ def check_late_worker_is_refused_and_upgraded(swarm, *words):
 
 
 def follow_the_advice_for_a_lease(swarm):
-    """Run the commands of the refusal, which upgrade to the latest release with its own playbook."""
+    """Run the commands of the refusal, which upgrade to the latest release with the playbooks of two."""
     singleton = ("--detach", "--name=only", "--label=swarm-agent.singleton=strict", f"{REGISTRY}/nginx:1")
     swarm.docker(1, "service", "create", *singleton)
     wait_for("the singleton", lambda: swarm.running(1, "only"), timeout=120, every=2)
     assert "would kill the tasks of only" in refuse(swarm, *UPGRADE)
     output = refuse(swarm, *UPGRADE, "--check")
-    commands = re.search(r"git clone .*? -e cluster_engine=false", output)[0]
-    commands = re.sub(r" (?=git -C|ANSIBLE_)", " && ", commands)
+    commands = " ".join(
+        re.findall(r"git clone .*? -e cluster_engine=false", output.rpartition("To avoid that")[2])
+    )
+    commands = re.sub(r" (?=git clone|git -C|ANSIBLE_)", " && ", commands)
     project = swarm.hosts.directory / "advice" / "project"
     shutil.rmtree(project.parent, ignore_errors=True)
     project.mkdir(parents=True)
@@ -359,7 +363,7 @@ def follow_the_advice_for_a_lease(swarm):
     )
     save_output(swarm, commands, done.stdout + done.stderr)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert all(version.startswith("0.12.0+") for version in list_versions(swarm))
+    assert all(version.startswith("0.13.0+") for version in list_versions(swarm))
 
 
 @pytest.mark.xdist_group("first")

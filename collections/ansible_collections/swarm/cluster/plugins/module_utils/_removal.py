@@ -27,7 +27,9 @@ def list_waiting_claims(volume: Json, node_id: str) -> list[Json]:
     """Return the claims whose next task would wait for the node, even if none is wanted now."""
     if volume.get("OnDrain"):  # the owner decides
         return []
-    return [one for one in volume["Claims"] if one["NodeID"] == node_id and one["Awaited"] and not one["Deleted"]]
+    return [
+        one for one in volume["Claims"] if one["NodeID"] == node_id and one["Awaited"] and not one["Deleted"]
+    ]
 
 
 def is_only_global_copy(volume: Json, node_id: str, specs: dict[str, Json], leaving: Collection[str]) -> bool:

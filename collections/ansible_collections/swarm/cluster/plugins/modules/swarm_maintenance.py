@@ -222,8 +222,7 @@ class MaintenanceModule:
         return [
             volume
             for volume in self.client.get("/swarm-agent/volumes")
-            if _removal.is_owned(volume, self.node_id)
-            or _removal.list_waiting_claims(volume, self.node_id)
+            if _removal.is_owned(volume, self.node_id) or _removal.list_waiting_claims(volume, self.node_id)
         ]
 
     def list_global_only(self) -> list[Json]:

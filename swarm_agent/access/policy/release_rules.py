@@ -123,7 +123,7 @@ def _without_spec(revision: Revision) -> Revision:
     """Erase what the other checks cover, and what only identifies the revision."""
     blank = Revision(id="", service_id="", template=ServiceSpec().task_template)
     erased = (
-        *("id", "version", "created_at", "updated_at", "number", "has_run"),
+        *("id", "version", "created_at", "updated_at", "number", "has_run", "data"),
         *("template", "endpoint", "networks", "contents"),
     )
     step = revision.pre_start and replace(revision.pre_start, image="")

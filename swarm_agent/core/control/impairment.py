@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from swarm_agent.core.control.tasks import get_mounts
+from swarm_agent.core.objects.data_mounts import complete_revision
 from swarm_agent.core.objects.enums import NodeState, TaskState
-from swarm_agent.core.objects.kept_volumes import complete_template
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored import conditions
@@ -50,9 +50,7 @@ def list_writable_mounts(view: View, task: Task) -> list[Mount]:
     revision = view.revisions.get(task.revision_id)
     if revision is None:
         return []
-    mounts = defaults.container(
-        complete_template(view.services.get(task.service_id), revision.template)
-    ).mounts
+    mounts = defaults.container(complete_revision(view.services.get(task.service_id), revision)).mounts
     return [mount for mount in mounts or () if not mount.read_only and mount.type != "tmpfs"]
 
 

@@ -13,9 +13,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.dependencies import is_awaited
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import data_mounts, features, kept_volumes
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.core.store import View
 
 
@@ -48,3 +48,11 @@ def record_change(view: View, stored: Service, changed: Service, found: Iterable
     """Like ``record``, for a new spec. It need not repeat the kept volumes that the stored one names."""
     named = kept_volumes.list_kept(stored.spec.name, stored.spec.task_template)
     return record(view, changed, (*named, *found))
+
+
+def classify(view: View, service: Service, revision: Revision) -> Revision:
+    """Return a revision of the service with its mounts classified, once the swarm can store that."""
+    has_mounts = revision.data or service.image_paths or defaults.container(revision.template).mounts
+    if not (has_mounts and view.cluster and features.is_upgraded(view.cluster.feature_level)):
+        return revision
+    return data_mounts.record(service, revision, keeps_volumes=keeps_volumes(view, service))

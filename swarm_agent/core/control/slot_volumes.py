@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import get_mounts
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import data_mounts, kept_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
 from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
-from swarm_agent.core.objects.volumes import holds_data, is_directory, list_directories
+from swarm_agent.core.objects.volumes import is_directory, judge_mount
 from swarm_agent.core.store import View, slot_index_key
 
 
@@ -24,19 +24,16 @@ def is_tracked(service: Service) -> bool:
 
 
 def waits_for_data(service: Service, mount: Mount | None = None) -> bool:
-    """Return whether a slot waits for the node with what it has written to ``mount``, or to any mount.
+    """Return whether a slot waits for the node that has the files of ``mount``, or of any mount.
 
-    The label ``volume-affinity`` decides. Without it, a slot waits for everything but caches. Unlike with
+    The label ``volume-affinity`` decides. Without it, a slot waits for its data. Unlike with
     ``require``, a new slot may then start on any node. ``claims.is_awaited`` decides for a single copy.
     """
     if stated := options_of(service).volume_affinity:
         return stated == "require"
     if mount is not None:
-        return holds_data(mount)
-    kept = (Mount(target=path) for path in service.kept_paths)
-    directories = list_directories(service.spec.labels, service.spec.task_template)
-    mounts = (*kept_volumes.list_local_data(service.spec), *kept, *directories)
-    return is_tracked(service) and any(map(holds_data, mounts))
+        return judge_mount(mount) is not None
+    return is_tracked(service) and any(one.kind == "local" for one in data_mounts.list_of_service(service))
 
 
 def is_claimed(service: Service | None, name: str, mount: Mount) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import data_mounts
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import handover
@@ -237,7 +237,7 @@ def get_mounts(view: View, task: Task) -> dict[str, Mount]:
     labels = service.spec.labels if service else {}
     paths = resolve_path_mounts(labels, revision.template)
     paths |= resolve_directories(labels, revision.template, task)
-    return resolve_mounts(kept_volumes.complete_template(service, revision.template), task) | paths
+    return resolve_mounts(data_mounts.complete_revision(service, revision), task) | paths
 
 
 def predict_state(task: Task) -> TaskState | None:

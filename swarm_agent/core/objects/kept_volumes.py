@@ -9,11 +9,11 @@ from __future__ import annotations
 import hashlib
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects.data_surveys import is_system_path
+from swarm_agent.core.objects.databases.persistence import REDIS_DIRECTORY, stores_nothing
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.core.objects.spec import defaults
@@ -30,6 +30,8 @@ from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.objects.volumes import (
     TEMPLATED,
     classify_mount,
+    is_temporary,
+    judge_mount,
     list_binds,
     list_mounts,
     needs_several_nodes,
@@ -43,12 +45,8 @@ ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
 _PER_SLOT = "_{{.Task.Slot}}"
 _SUFFIX = re.compile(r"-[0-9a-f]{6}_[0-9]+$")
 _MAX_SLUG = 40
-# What a build produces has to come from each new image, and what a process leaves behind is of no value.
-_DISPOSABLE = re.compile(
-    r".*/(node_modules|bower_components|vendor|vendor/bundle|\.?venv|site-packages|__pycache__|deps|_build"
-    r"|\.next|\.nuxt|\.output|\.svelte-kit|\.angular|build|dist|target|bin|obj)"
-    r"|(/var)?/(tmp|run(/.*)?)"
-)
+# A package manager fills these when the image is built, so each new image has to bring its own.
+_PACKAGES = re.compile(r".*/(node_modules|bower_components|vendor|vendor/bundle|\.?venv|site-packages|deps)")
 
 
 def normalize(path: str | None) -> str:
@@ -89,25 +87,23 @@ def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[
     anonymous = [one.target for one in defaults.container(template).mounts or () if is_anonymous(one)]
     paths = list_unmounted_paths(template, map(normalize, (*anonymous, *image_volumes)))
     ephemeral = set(options(labels).ephemeral_volumes)
+    if REDIS_DIRECTORY in paths and stores_nothing(defaults.container(template)):
+        ephemeral.add(REDIS_DIRECTORY)
     return [path for path in paths if ephemeral.isdisjoint((path, "all"))]
 
 
-def complete_template(service: Service | None, template: TaskTemplate) -> TaskTemplate:
-    """Return one of the service's templates with the mounts that nodes add to it."""
-    if service is None or not service.kept_paths:
-        return template
+def build_kept(service: Service, template: TaskTemplate) -> dict[str, Mount]:
+    """Return, by path, the mounts that nodes add to a template of a service that keeps volumes."""
     spec = service.spec
     paths = list_unkept(spec.labels, template, service.image_paths)
-    is_global = defaults.is_global(spec)
-    kept = _build_mounts(spec.name or "", spec.labels, template, paths, is_global=is_global)
-    return add_kept(replace(spec, task_template=template), kept).task_template
+    return _build_mounts(spec.name or "", spec.labels, template, paths, is_global=defaults.is_global(spec))
 
 
 def complete_spec(service: Service) -> ServiceSpec:
     """Return the spec with the mounts that nodes add. Decisions about data read this; it is never stored."""
     if not service.kept_paths:
         return service.spec
-    return replace(service.spec, task_template=complete_template(service, service.spec.task_template))
+    return add_kept(service.spec, build_kept(service, service.spec.task_template))
 
 
 def build_task_mounts(task: Task, template: TaskTemplate, image_paths: Iterable[str]) -> dict[str, Mount]:
@@ -121,14 +117,19 @@ def build_task_mounts(task: Task, template: TaskTemplate, image_paths: Iterable[
 def _build_mounts(
     service: str, labels: Labels, template: TaskTemplate, paths: Iterable[str], *, is_global: bool
 ) -> dict[str, Mount]:
+    names = {path: build_name(service, path, is_global=is_global) for path in paths}
+    return build_named(labels, template, names)
+
+
+def build_named(labels: Labels, template: TaskTemplate, names: Mapping[str, str]) -> dict[str, Mount]:
+    """Return the mounts of kept volumes, whose names are given by path."""
     stated = {normalize(one.target): one for one in defaults.container(template).mounts or ()}
     of_stack = {STACK_LABEL: labels[STACK_LABEL]} if STACK_LABEL in labels else {}
     found = {}
-    for path in paths:
+    for path, name in names.items():
         mount = stated.get(path) or Mount(type="volume")
         own = mount.volume_options or VolumeOptions()
         own = replace(own, labels={**(own.labels or {}), **of_stack, ANONYMOUS_LABEL: path})
-        name = build_name(service, path, is_global=is_global)
         found[path] = replace(mount, source=name, target=path, volume_options=own)
     return found
 
@@ -176,7 +177,7 @@ def list_covered(template: TaskTemplate) -> set[str]:
 
 def _may_have_data(path: str) -> bool:
     is_plain = path.startswith("/") and path != "/" and TEMPLATED not in path and path.isprintable()
-    return is_plain and not _DISPOSABLE.fullmatch(path)
+    return is_plain and not is_temporary(path) and not _PACKAGES.fullmatch(path)
 
 
 def may_inherit(service: str, template: TaskTemplate, earlier: TaskTemplate) -> bool:
@@ -194,9 +195,18 @@ def set_mounts(spec: ServiceSpec, mounts: Sequence[Mount]) -> ServiceSpec:
 
 def add_kept(spec: ServiceSpec, kept: dict[str, Mount]) -> ServiceSpec:
     """Return the spec with these mounts at its end, in place of others at their paths."""
-    mounts = defaults.container(spec.task_template).mounts or ()
-    others = [one for one in mounts if normalize(one.target) not in kept]
-    return set_mounts(spec, [*others, *(kept[path] for path in sorted(kept))])
+    template = add_mounts(spec.task_template, kept)
+    return spec if template is spec.task_template else replace(spec, task_template=template)
+
+
+def add_mounts(template: TaskTemplate, kept: dict[str, Mount]) -> TaskTemplate:
+    """Like ``add_kept``, for a template."""
+    container = defaults.container(template)
+    others = (one for one in container.mounts or () if normalize(one.target) not in kept)
+    mounts = (*others, *(kept[path] for path in sorted(kept)))
+    if mounts == (container.mounts or ()):
+        return template
+    return replace(template, container_spec=replace(container, mounts=mounts))
 
 
 def list_local_mounts(spec: ServiceSpec) -> list[Mount]:
@@ -275,13 +285,9 @@ def get_first_volume(mount: Mount) -> str:
 
 
 def list_written(spec: ServiceSpec) -> set[str]:
-    """Return the writable volumes and host paths. Sockets and the system's paths are no data."""
-    binds = (one for one in list_binds(spec.task_template) if not (one.source or "").endswith(".sock"))
-    mounts = [
-        *list_mounts(spec.task_template),
-        *(one for one in binds if not is_system_path(one.source or "")),
-    ]
-    return {get_first_volume(mount) for mount in mounts if not mount.read_only}
+    """Return the volumes and host paths with data."""
+    mounts = (*list_mounts(spec.task_template), *list_binds(spec.task_template))
+    return {get_first_volume(mount) for mount in mounts if judge_mount(mount)}
 
 
 def describe_unmounted(mount: Mount, *, expires: bool = False) -> str:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.dispatcher.hostnames import get_assigned
-from swarm_agent.core.objects import lasting_data, registries, volumes
+from swarm_agent.core.objects import data_mounts, registries, volumes
 from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED
@@ -51,8 +51,8 @@ def list_data(view: View, task: Task) -> list[str]:
     """Return the volumes and host paths that the task writes, and that its slot's next task finds again."""
     revision = view.revisions.get(task.revision_id)
     service = view.services.get(task.service_id)
-    lasting = lasting_data.list_sources(revision.template) if revision else []
-    if not (lasting or (service and service.kept_paths)):
+    lasting = [one.source for one in data_mounts.list_of_revision(service, revision)] if revision else []
+    if not lasting:
         return []
     named = (name for name, mount in get_mounts(view, task).items() if not mount.read_only)
     unresolved = (source for source in lasting if source.startswith("/") or ".Node" in source)
@@ -68,7 +68,7 @@ def needs_name(spec: ServiceSpec, kept_paths: Collection[str] = ()) -> bool:
 
     A program with Docker's socket may take its host name for the id of its container. RabbitMQ does not.
     """
-    if not lasting_data.has_data(spec.task_template, kept_paths):
+    if not (kept_paths or data_mounts.has_state(data_mounts.classify(spec.task_template))):
         return False
     return not _mounts_docker_socket(spec.task_template) or is_broker(spec)
 

@@ -9,15 +9,15 @@ from swarm_agent.core.control.controller import Controller, PerServiceController
 from swarm_agent.core.control.tasks import aim, at_work, make
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.stored.records import Node, Service, Task
-from swarm_agent.core.store import Change
+from swarm_agent.core.objects.stored.records import Cluster, Node, Revision, Service, Task
+from swarm_agent.core.store import Change, View
 
 
 class KeptPathController(PerServiceController):
-    """Adds the paths that tasks report to their service."""
+    """Adds the paths that tasks report to their service, and keeps its revisions classified."""
 
     kind = KeyKind.KEPT_PATHS
-    watches = (Service,)
+    watches = (Cluster, Service)
     early = True  # the same pass may replace the task, and has to know where its data is
 
     def everything(self) -> Iterable[Wanted]:
@@ -25,9 +25,11 @@ class KeptPathController(PerServiceController):
 
     def interests(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
-        if isinstance(new, Service) and (new.kept_paths or (old and old.revision_id != new.revision_id)):
+        if isinstance(new, Cluster):
+            return self.everything() if old and old.feature_level != new.feature_level else ()
+        if new and (new.kept_paths or (old and (old.kept_paths or old.revision_id != new.revision_id))):
             # An automatic rollback records nothing, and a migration is created before those that await it.
-            is_current = kept_paths.record(self.store, new) is new
+            is_current = kept_paths.record(self.store, new) is new and not _reclassify(self.store, new)
             return () if is_current else (Key(self.kind, new.id),)
         return ()
 
@@ -49,8 +51,16 @@ class KeptPathController(PerServiceController):
         }
         if (recorded := kept_paths.record(p.view, service, reported)) is not service:
             p.put(recorded)
+        for revision in _reclassify(p.view, recorded):
+            p.put(revision)
         for task in filter(_awaits_record, tasks):
             _place_again(p, recorded, task)
+
+
+def _reclassify(view: View, service: Service) -> list[Revision]:
+    """Return the service's revisions whose classification has changed."""
+    stored = view.revisions.by("service", service.id)
+    return [new for one in stored if (new := kept_paths.classify(view, service, one)) is not one]
 
 
 def _awaits_record(task: Task) -> bool:

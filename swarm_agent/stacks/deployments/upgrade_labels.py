@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL, TASK_LABEL, UPGRADE_DEADLINE
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.data_mounts import has_state, list_of_service
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.options import START_TIMEOUT, options
-from swarm_agent.core.objects.lasting_data import has_data
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -25,7 +25,7 @@ def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:
     is_rollback = status is not None and status.state.startswith("rollback")
     if service.previous_spec is None or is_rollback or task.revision_id != service.revision_id:
         return task
-    if defaults.is_job(spec) or not has_data(spec.task_template, service.kept_paths):
+    if defaults.is_job(spec) or not has_state(list_of_service(service)):
         return task
     if _find_last_image(p, service, task.slot_key) == defaults.container(spec.task_template).image:
         return task

@@ -97,7 +97,7 @@ def created(
         must_be_free(view, service)
         _no_circle(view, service)
         check_variables(view, revision)
-    return service, revision
+    return service, kept_paths.classify(view, service, revision)
 
 
 def updated(
@@ -148,7 +148,7 @@ def updated(
         must_be_free(view, changed)
         _no_circle(view, changed)
         check_variables(view, revision)
-    return changed, revision
+    return changed, kept_paths.classify(view, changed, revision)
 
 
 def back_to(

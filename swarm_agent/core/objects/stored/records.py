@@ -45,6 +45,7 @@ from swarm_agent.core.objects.stored.host_name_records import SlotHostName
 from swarm_agent.core.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.loss_records import LostNode
+from swarm_agent.core.objects.stored.mount_records import DataMount
 from swarm_agent.core.objects.stored.mute_records import Mute
 from swarm_agent.core.objects.stored.notification_records import Notifications
 from swarm_agent.core.objects.stored.one_off_records import OneOff
@@ -310,7 +311,10 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
 
 # --- services ----------------------------------------------------------------------------------------------------
 class Revision(Record, frozen=True, kw_only=True, tag="revision"):
-    """The immutable template of a service's tasks. ``id`` is ``<service id>.<content digest>``."""
+    """The immutable template of a service's tasks. ``id`` is ``<service id>.<content digest>``.
+
+    Only ``has_run`` and ``data`` change.
+    """
 
     service_id: str
     template: TaskTemplate
@@ -328,7 +332,8 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     host_pid: bool = False
     secret_env: SecretVariables = ()  # with the full names of the secrets
     http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all
-    has_run: bool = False  # set when a task that ran is deleted; the only field that changes
+    has_run: bool = False  # set when a task that ran is deleted
+    data: tuple[DataMount, ...] = ()  # level 16; read it with ``data_mounts.list_of_revision``
     isolated: bool = False  # only as it is sent to the nodes of a rehearsal
 
     @property

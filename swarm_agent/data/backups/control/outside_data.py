@@ -13,7 +13,6 @@ The owner inspects each task once it runs, and again in the step ``check``. Then
 
 from __future__ import annotations
 
-import re
 from hashlib import blake2b
 
 from msgspec.structs import replace
@@ -33,7 +32,6 @@ from swarm_agent.data.map import data_map, managed
 
 MAX_PLACES = 16
 MANUAL = "docs/volumes.md#data-outside-a-volume"
-_CACHE = re.compile(r".*[/._-](caches?|te?mp)", re.IGNORECASE)
 
 
 def is_supported(view: View, volume: ManagedVolume) -> bool:
@@ -86,7 +84,7 @@ def apply_restore_check(
     if report.outside is None or not is_supported(view, volume):
         return volume, operation
     volume = replace(volume, outside=report.outside)
-    return volume, replace(operation, error=_find_restore_error(view, volume, force=operation.forced))
+    return volume, replace(operation, error=_find_restore_error(view, volume))
 
 
 def list_endangered(view: View, volume: ManagedVolume) -> list[OutsideData]:
@@ -105,21 +103,14 @@ def _is_wanted(service: Service, path: str) -> bool:
     return path in unkept and not backups.is_excluded(service, path, Mount(type="volume", target=path))
 
 
-def _find_restore_error(view: View, volume: ManagedVolume, *, force: bool) -> str:
-    filled = (one for one in list_endangered(view, volume) if one.has_data)
-    place = next((one for one in filled if not (force and allows_force(one))), None)
+def _find_restore_error(view: View, volume: ManagedVolume) -> str:
+    place = next((one for one in list_endangered(view, volume) if one.has_data), None)
     if place is None:
         return ""
-    remedy = "pass --force to discard it, or " if allows_force(place) else ""
     return (
         f"the operation was refused and the task was not stopped, because {describe(volume, place)}. If "
-        f"that data is of no value, {remedy}list the path in the label {PREFIX}ephemeral-volumes"
+        f"that data is of no value, list the path in the label {PREFIX}ephemeral-volumes"
     )
-
-
-def allows_force(place: OutsideData) -> bool:
-    """Return whether a forced restore may discard an anonymous volume."""
-    return _CACHE.fullmatch(place.path) is not None
 
 
 def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:

@@ -38,7 +38,7 @@ from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import coverage, migrations, outside_data, replacements
+from swarm_agent.data.backups.control import coverage, migrations, replacements
 from swarm_agent.data.backups.control.coverage import DataStore
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import data_map, managed, other_copies
@@ -270,14 +270,6 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
             yield RestoreRemark("newer-copy", name, text, remedies)
         if present[name].state == "healthy" and (force or is_mixed):
             yield _note_healthy(view, name, present[name])
-        volume = view.volumes.get(name)
-        endangered = outside_data.list_endangered(view, volume) if volume and force else []
-        for place in (one for one in endangered if outside_data.allows_force(one)):
-            text = (
-                f"{name}: the restore discards what is in {place.path}, and keeps no copy of it. That path "
-                f"is the anonymous volume {place.source} on {present[name].host}"
-            )
-            yield RestoreRemark("anonymous-volume", name, text)
 
 
 def list_fallbacks(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterator[RestoreRemark]:

@@ -34,6 +34,7 @@ def test_names_are_stable():
         ([mount("/data", "bind", Source="/srv", ReadOnly=True)], ["/data/db"], ["/data/db"]),
         ([mount("/data/db", Source="named")], ["/data"], ["/data"]),
         ([mount("/app/node_modules")], ["/app/.venv", "/tmp", "/var/run/postgresql"], []),
+        ([mount("/app/build")], ["/data/bin", "/tmp/loki"], ["/app/build", "/data/bin", "/tmp/loki"]),
         ([], ["relative", "/", "/{{.Node.ID}}"], []),
     ],
 )
@@ -50,3 +51,26 @@ def test_ephemeral_paths_are_not_kept(label, kept):
 def test_invalid_exception_is_rejected():
     with pytest.raises(InvalidSpec, match=EPHEMERAL):
         kept_volumes.list_unkept({EPHEMERAL: "true"}, TaskTemplate())
+
+
+@pytest.mark.parametrize(
+    ("image", "command", "is_kept"),
+    [
+        ("redis:7", ["redis-server", "--save", "", "--appendonly", "no"], False),
+        ("redis:7", ["--save", ""], False),
+        ("valkey/valkey:8", ["valkey-server", '--save ""', "--maxmemory", "1g"], False),
+        ("redis:7", ["sh", "-c", "redis-server --save '' --requirepass $PASSWORD"], False),
+        ("redis:7", ["redis-server", "/etc/redis.conf", "--save", "", "--appendonly", "no"], False),
+        ("redis:7", ["redis-server", "/etc/redis.conf", "--save", ""], True),
+        ("redis:7", ["redis-server", "--include", "/etc/redis.conf", "--save", ""], True),
+        ("redis:7", ["redis-server", "--save", "", "--appendonly", "yes"], True),
+        ("redis:7", ["redis-server", "--save", "", "--save", "60", "1"], True),
+        ("redis:7", ["redis-server", "--save", "", "--cluster-enabled", "yes"], True),
+        ("redis:7", ["redis-server", "--appendonly", "no"], True),
+        ("redis:7", [], True),
+        ("app:1", ["app", "--save", ""], True),
+    ],
+)
+def test_redis_without_persistence_keeps_no_volume(image, command, is_kept):
+    template = normalise({"ContainerSpec": {"Image": image, "Args": command}}, TaskTemplate)
+    assert kept_volumes.list_unkept({}, template, ["/data", "/own"]) == ["/data"] * is_kept + ["/own"]

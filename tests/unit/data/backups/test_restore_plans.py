@@ -276,28 +276,16 @@ def test_healthy_data_is_a_warning_if_a_loss_may_be_the_reason(shop):
     assert shop.list_warnings("data", "files") == [("healthy", "files")]
 
 
-@pytest.mark.parametrize(
-    ("force", "paths", "refused"),
-    [
-        (True, "/4/cache /4/page_cache /4/tmp", ""),
-        (False, "/4/cache", "/4/cache"),
-        (True, "/4/cache /4/data", "/4/data"),
-        (True, "/4/cache/db", "/4/cache/db"),
-        (True, "/4/geocache", "/4/geocache"),
-    ],
-)
-def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, force, paths, refused):
+@pytest.mark.parametrize("force", [False, True])
+def test_restore_discards_no_anonymous_volume_whatever_its_name(shop, monkeypatch, force):
     monkeypatch.setattr(plans.managed, "find_container", lambda *_: "container")
     operation = VolumeOperation(id="r", kind="restore", target="n1", steps=("fetch",), forced=force)
-    places = tuple(OutsideData(path=path, kind="anonymous", source="f" * 64) for path in paths.split())
+    places = (OutsideData(path="/4/cache", kind="anonymous", source="f" * 64),)
     shop.record(outside=places, operations=(operation,))
     (begun,) = restores.align_steps(shop.view, [shop.view.volumes.get("data")])
     report = VolumeReport(id="1", done=True, outside=places)
     error = outside_data.apply_restore_check(shop.view, begun, begun.operation, report)[1].error
-    assert f"because {refused} is" in error if refused else not error
-    assert ("--force" in error) == (not force)
-    warnings = shop.list_warnings("data", force=force)
-    assert warnings.count(("anonymous-volume", "data")) == len(places) - bool(refused)
+    assert "because /4/cache is" in error
 
 
 @pytest.mark.parametrize(

@@ -88,8 +88,6 @@ options:
   force:
     description:
       - Confirm that the volume's unreachable node is switched off.
-      - Also discard the anonymous volumes inside a replaced volume whose paths
-        end in the word C(cache), C(caches), C(tmp) or C(temp).
     type: bool
     default: false
   wait_timeout:

@@ -23,9 +23,10 @@ LAST_0_9 = "8f9ca460"
 LAST_0_10 = "557dbaa9"
 LAST_0_11 = "50d2776f"
 LAST_0_12 = "77386e4f"
-LATEST = LAST_0_12
+LAST_0_13 = "58d86d0ce"
+LATEST = LAST_0_13
 WITHOUT_GATEWAY = (FORMAT_1, FORMAT_2)  # their containers resolve names only on releases.UNPATCHED_ENGINE
-WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)
+WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12, LAST_0_13)
 RECORDED = {  # with the feature level that each has written; those of format 1 have other meanings
     FORMAT_1: 0,
     FORMAT_2: 1,
@@ -36,6 +37,7 @@ RECORDED = {  # with the feature level that each has written; those of format 1 
     LAST_0_10: 12,
     LAST_0_11: 13,
     LAST_0_12: 14,
+    LAST_0_13: 15,
 }
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 DISK_FIXTURES = FIXTURES.with_name("disks")
@@ -68,6 +70,10 @@ def write_fixtures(commit: str, only: str = "") -> None:
     if commit == LAST_0_12:  # it raised the level of an older swarm, and converted no row
         earlier = FIXTURES / f"{LAST_0_3}.msgpack.xz"
         calls += [(FIXTURES / f"{commit}-from-{LAST_0_3}.msgpack.xz", [str(earlier)])]
+    if commit == LAST_0_13:  # its conversion kept what 0.12 had filled into specs, and it undid failovers
+        earlier = FIXTURES / f"{LAST_0_12}.msgpack.xz"
+        calls += [(FIXTURES / f"{commit}-from-{LAST_0_12}.msgpack.xz", [str(earlier)])]
+        calls += [(FIXTURES / f"{commit}-returning.msgpack.xz", ["returning"])]
     if commit in WITH_PROJECTS:
         calls += [
             (STACK_FIXTURES / f"{commit}.msgpack.xz", ["both-defaults"] if RECORDED[commit] >= 14 else [])

@@ -39,7 +39,8 @@ def read_argument_spec(name):
 
 def list_errors(name, options):
     """The type of a template's result is unknown."""
-    templates = tuple(f"argument '{key}'" for key, value in options.items() if str(value).startswith("{{"))
+    keys = [key for key, value in options.items() if str(value).lstrip("['\"").startswith("{{")]
+    templates = tuple(f"{kind} '{key}'" for key in keys for kind in ("argument", "Elements value for option"))
     errors = ArgumentSpecValidator(read_argument_spec(name)).validate(options).error_messages
     return [error for error in errors if not error.startswith(templates)]
 

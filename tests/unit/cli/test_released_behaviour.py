@@ -12,7 +12,7 @@ from tests.fixtures.stories.record import record_stories
 
 
 def read_accepted(folder):
-    return tomllib.loads((folder / "accepted.toml").read_text())["difference"]
+    return tomllib.loads((folder / "accepted.toml").read_text()).get("difference", [])
 
 
 @pytest.fixture(scope="module")

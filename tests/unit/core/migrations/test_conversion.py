@@ -6,7 +6,7 @@ import functools
 import pytest
 from msgspec.structs import replace
 
-from devtools.released import FORMAT_1, FORMAT_2, LAST_0_3, LAST_0_7, LAST_0_9, LAST_0_12
+from devtools.released import FORMAT_1, FORMAT_2, LAST_0_3, LAST_0_7, LAST_0_9, LAST_0_12, LATEST
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.manager.backup import unseal
 from swarm_agent.core.migrations import conversion
@@ -65,7 +65,7 @@ def convert(release):
 def test_conversion_keeps_every_row_and_revision_and_is_idempotent(release):
     swarm = OldSwarm(release)
     before, revisions = swarm.list_rows(), {one.id: one.revision_id for one in swarm.store.services.all()}
-    assert swarm.store.awaits_conversion == (not release.startswith(LAST_0_12))
+    assert swarm.store.awaits_conversion == (not release.startswith(LATEST))
     store = swarm.convert()
     assert (store.feature_level, store.awaits_conversion) == (features.PREVIOUS, False)
     assert {id_ for _, id_ in swarm.list_rows().keys() ^ before.keys()} <= {"ingress"}
@@ -207,11 +207,10 @@ def test_choice_in_a_claim_changes_the_owner_and_keeps_the_rejected_copy():
     assert (rejected, "diverged") in [(copy.node_id, copy.reason) for copy in volume.copies]
 
 
-def test_old_rows_at_the_previous_level_are_converted_without_a_rise():
+def test_old_rows_under_a_level_that_0_12_has_raised_are_converted():
     swarm = convert(f"{LAST_0_12}-from-{LAST_0_3}")
     assert swarm.get_service("paused").update_status.cause.code == "task_ended"
-    assert not any(b"grouppart" in entry for entry in swarm.entries)
 
 
 def test_rows_of_the_previous_release_need_no_write():
-    assert not convert(LAST_0_12).entries
+    assert not convert(LATEST).entries

@@ -5,7 +5,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from devtools.released import FORMAT_1, LAST_0_3, LATEST, RECORDED
+from devtools.released import FORMAT_1, LAST_0_3, LAST_0_12, LAST_0_13, LATEST, RECORDED
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.store import Store, StoreEntry, encode_entry
@@ -21,6 +21,11 @@ READ_DIFFERENTLY = (
     "Node.*.feature_level",
     "Network.*.subnet",
     "Network.*.gateway",
+)
+# The fields that no code reads any more.
+DROPPED = (
+    *("Node.*.description.unwritten_data", "Node.*.description.unchanged_files", "Task.*.status.digests_*"),
+    *(f"VolumeClaim.*.{field}" for field in ("unchanged", "first_digest", "unwritten")),
 )
 # The values that the conversion may replace. Otherwise it only fills empty fields.
 REPLACED = (
@@ -75,7 +80,7 @@ def test_fixture_has_every_kind_of_record_of_its_release(release):
 
 def test_latest_release_has_every_present_kind():
     """A kind that is newer than the latest release must be named here until the next one is recorded."""
-    unreleased = {"WriteReceipt"}
+    unreleased = set()
     assert {kind.__name__ for kind in Store().tables} - load_fixture(LATEST)["records"].keys() == unreleased
 
 
@@ -84,9 +89,9 @@ def test_latest_release_has_every_present_kind():
 def test_every_field_of_every_row_has_its_recorded_value(release, source):
     fixture, store = load_fixture(release), open_store(release, source)
     records, is_format_1 = fixture["records"], release.startswith(FORMAT_1)
-    if source != "backup":
+    if source != "backup" and release != f"{LAST_0_13}-from-{LAST_0_12}":  # a rise takes snapshots
         assert any(name.endswith(".snap") for name in fixture["hosts"][source]["raft"]) == (source == "m2")
-    assert compare(records, store, READ_DIFFERENTLY if is_format_1 else ()) == []
+    assert compare(records, store, DROPPED + (READ_DIFFERENTLY if is_format_1 else ())) == []
     assert sum(map(len, store.tables.values())) == sum(map(len, records.values()))
     for id_, network in records["Network"].items() if is_format_1 else ():
         (subnet,) = store.networks.get(id_).subnets

@@ -1,5 +1,5 @@
 ---
-# The examples of the modules of release 77386e4f, verbatim.
+# The examples of the modules of release 58d86d0ce, verbatim.
 - name: Back up the swarm
   swarm.cluster.swarm_backup:
     path: /root/swarm.backup
@@ -63,6 +63,15 @@
     node:
       role: worker
 
+- name: Wait until the encrypted tunnels work
+  swarm.cluster.swarm_encryption_info:
+    wait_timeout: 120
+
+- name: Decide what this run does about encryption
+  swarm.cluster.swarm_encryption_plan:
+  run_once: true
+  register: cluster_encryption
+
 - name: Let containers survive a restart of the engine
   swarm.cluster.swarm_engine_settings:
     settings:
@@ -83,14 +92,12 @@
     argv: [sh, -c, 'ls "$HOME"']
     expand_argument_vars: false
 
-- name: Migrate the database in a one-off task
+- name: Clear the sessions in a one-off task
   swarm.cluster.swarm_exec:
     task: shop_web
     one_off: true
-    argv: [python, manage.py, migrate]
+    argv: [python, manage.py, clearsessions]
     wait_timeout: 600
-  register: migration
-  changed_when: "'No migrations to apply' not in migration.stdout"
 
 - name: Write a configuration file
   swarm.cluster.swarm_files:
@@ -104,6 +111,15 @@
     sources: [192.0.2.12]
     ports: [2377/tcp]
 
+- name: List the published ports
+  swarm.cluster.swarm_firewall_info:
+    sockets: [/run/swarm-agent/docker.sock]
+  register: listed
+
+- name: Find those that would close
+  swarm.cluster.swarm_firewall_info:
+    published: "{{ listed.published }}"
+
 - name: Run preflight checks
   swarm.cluster.swarm_host_info:
     checks: [engine, agent]
@@ -115,6 +131,14 @@
     stacks: [shop]
     expires: "2030-06-30"
     ssh_keys: ["{{ lookup('ansible.builtin.file', 'keys/support.pub') }}"]
+
+- name: Let a CI job release two services
+  swarm.cluster.swarm_identity:
+    name: ci
+    role: deployer
+    services: [web, worker]
+    expires: "2030-06-30"
+    ssh_keys: ["{{ lookup('ansible.builtin.file', 'keys/ci.pub') }}"]
 
 - name: Back up the uploaded images
   swarm.cluster.swarm_image_backup:
@@ -134,14 +158,19 @@
 - name: Check the inventory
   swarm.cluster.swarm_inventory:
 
-- name: Migrate the database
+- name: Build the report
   swarm.cluster.swarm_job:
-    name: migrate
-  register: migration
+    name: report
+  register: report
 
 - name: Show its output
   ansible.builtin.debug:
-    var: migration.stdout_lines
+    var: report.stdout_lines
+
+- name: Remove what has left the roles
+  swarm.cluster.swarm_leftovers:
+    owner: shop
+    prune: true
 
 - name: Report the data on a node
   swarm.cluster.swarm_maintenance:
@@ -162,7 +191,7 @@
     state: absent
     force: true
 
-- name: Check the state format
+- name: List the nodes and their leased tasks
   swarm.cluster.swarm_migration:
     step: inspect
 
@@ -226,7 +255,7 @@
 - name: Restore the swarm
   swarm.cluster.swarm_recover:
     path: /root/swarm.backup
-    key_file: /root/swarm.key
+    key: "{{ lookup('ansible.builtin.file', '~/keys/swarm.key') }}"
     advertise_addr: 10.0.0.21
 
 - name: Let all nodes pull from a private registry
@@ -304,7 +333,6 @@
   swarm.cluster.swarm_service:
     name: api
     image: registry.example.org/api:2.0
-    exclusive: true
     secrets:
       - secret_name: db-password
 
@@ -333,8 +361,6 @@
         source: db-data
         target: /var/lib/postgresql/data
     networks: [backend]
-    labels:
-      swarm-agent.volume-affinity: require
 
 - name: Serve a site over HTTPS from the hosts in swarm_proxies
   swarm.cluster.swarm_service:
@@ -391,6 +417,7 @@
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.5
+    exclusive: false
     healthcheck:
       test: [CMD, curl, --fail, "http://localhost:8080/"]
       interval: 5s
@@ -402,6 +429,7 @@
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.5
+    exclusive: false
     resolve_image: always
 
 - name: Scale the web server, and leave its other options unchanged
@@ -443,7 +471,7 @@
     rotate_worker_token: true
     rotate_manager_token: true
 
-- name: Encrypt everything that containers send between hosts
+- name: Encrypt the traffic between hosts again after an opt-out
   swarm.cluster.swarm_settings:
     encrypt_networks: true
 
@@ -541,10 +569,8 @@
 - name: Serve a site over HTTPS from a worker, with a volume and an existing secret
   swarm.cluster.swarm_stack:
     name: wiki
-    follow_external: true
     compose:
-      - x-swarm-defaults: recommended
-        services:
+      - services:
           web:
             image: registry.example.org/wiki:2.3
             volumes: ["pages:/data"]
@@ -561,7 +587,7 @@
           wiki-key:
             external: true
 
-- name: Deploy the newest image of every tag, also for services with data
+- name: Deploy the newest image of every tag, also for databases
   swarm.cluster.swarm_stack:
     name: shop
     compose:
@@ -615,6 +641,12 @@
   ansible.builtin.assert:
     that: shop.stacks[0].Drift == []
 
+- name: Fetch a backup
+  swarm.cluster.swarm_state:
+    step: save
+    path: backups/swarm.backup
+    directory: backups
+
 - name: Collect the results of a run of site.yml
   swarm.cluster.swarm_summary:
   run_once: true
@@ -654,6 +686,10 @@
 - name: Install the system's updates
   swarm.cluster.swarm_updates:
     install: true
+
+- name: Find the required actions that concern this swarm
+  swarm.cluster.swarm_upgrade_info:
+  register: upgrade
 
 - name: Back up the database before a migration
   swarm.cluster.swarm_volume_backup:
@@ -732,6 +768,12 @@
   swarm.cluster.swarm_volume_restore:
     name: shop_data
     backup: 5cbcea09
+    replace: true
+
+- name: Return to the last backups before a mistake
+  swarm.cluster.swarm_volume_restore:
+    stack: shop
+    before: 2027-01-04T15:30+01:00
     replace: true
 
 - name: Run the shop

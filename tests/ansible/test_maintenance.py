@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects import features
-from swarm_agent.core.store import Group, Put
+from swarm_agent.core.store import Group, Put, rehearsal
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import NODE_ID, play
 from tests.unit.core.api.test_swarmctl_calls import with_nodes
@@ -130,6 +130,36 @@ def test_report_names_only_local_data(run):
         assert "stays on host1: volume data and host path /srv. Its tasks wait" in warning
 
     run(scenario, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])
+
+
+def test_report_names_the_host_path_that_no_task_waits_for(run):
+    async def scenario(cluster):
+        (warning,) = (await cluster.step("report"))["warnings"]
+        assert "stays on host1: host path /srv. Tasks that move" in warning
+
+    mounts = [{"source": path, "target": path} for path in ("/srv", "/run/app")]
+    run(scenario, mounts=mounts, labels={"swarm-agent.volume-affinity": "ignore"})
+
+
+def test_rehearsal_is_reported_and_checked_although_it_plans_no_removal(run):
+    async def scenario(cluster):
+        backend = cluster.home.backend
+        backend.put(replace(backend.store.cluster, rehearsal=rehearsal.ISOLATED))
+        for step in ("report", "check_movable"):
+            assert await cluster.step(step) == {"changed": False, "warnings": []}
+
+    run(scenario, mounts=[])
+
+
+def test_start_awaits_no_service_on_shared_storage(run):
+    async def scenario(cluster):
+        await cluster.call("swarm_node", node="host2", availability="pause", wait=False)
+        mount = {**NFS, "driver_config": {"options": {"type": "lustre"}}}
+        await cluster.deploy("web", mounts=[mount], replicas=2)
+        db = await cluster.home.get("/services/db")
+        assert (await cluster.step("start"))["replicas"] == {db["ID"]: 1}
+
+    run(scenario)
 
 
 @pytest.mark.parametrize("on_drain", ["move", "wait"])

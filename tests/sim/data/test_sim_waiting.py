@@ -266,7 +266,7 @@ def test_a_node_with_the_only_copy_of_a_global_volume_is_not_removed(site):
     )
     site.project.sleep(10)
     refusal = site.project.apply("swarm_maintenance", node=site.cluster["w1"].node_id, step="check_movable")
-    assert "w1 was not removed: it has the only current copy of volume data" in refusal["msg"]
+    assert "w1 was not removed: volume data of the global service agent" in refusal["msg"]
     site.cut_power(site.cluster["w1"])
     result = site.project.run("node remove --lost --yes w1")
     assert result.code

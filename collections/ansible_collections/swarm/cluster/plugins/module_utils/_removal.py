@@ -10,7 +10,6 @@ import shlex
 from collections.abc import Collection
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _maintenance
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._volumes import build_path
 
@@ -30,17 +29,6 @@ def list_waiting_claims(volume: Json, node_id: str) -> list[Json]:
     return [
         one for one in volume["Claims"] if one["NodeID"] == node_id and one["Awaited"] and not one["Deleted"]
     ]
-
-
-def is_only_global_copy(volume: Json, node_id: str, specs: dict[str, Json], leaving: Collection[str]) -> bool:
-    """Return whether a global service writes to the node's copy of a volume, and no staying node has one."""
-    if any(copy["NodeID"] not in (node_id, *leaving) for copy in volume["Copies"]):
-        return False
-    own = (copy for copy in volume["Copies"] if (copy["NodeID"], copy["State"]) == (node_id, "current"))
-    users = (specs[name] for copy in own for name in copy["Services"] if name in specs)
-    return any(
-        "Global" in spec["Mode"] and not _maintenance.only_reads(spec, volume["Name"]) for spec in users
-    )
 
 
 def name_data(volumes: list[Json]) -> str:
@@ -94,8 +82,6 @@ class MoveAdvisor:
                 f"To keep the data, stop its services, copy {name} to a NODE that stays, and run: "
                 f"swarmctl volume use {shlex.quote(name)} NODE{self._format_scope(volume)} --allow-empty"
             )
-        if not volume["Claims"] and not volume.get("OnDrain"):
-            return f"To keep {name}, run its global service on a node that stays, and copy the files there."
         standbys = {standby["NodeID"] for standby in volume.get("Standbys") or ()}
         for target in sorted(self._targets, key=lambda one: one["ID"] not in standbys)[:MAX_TARGETS]:
             body = {"Node": target["ID"], "From": self._node["ID"], "DryRun": True}

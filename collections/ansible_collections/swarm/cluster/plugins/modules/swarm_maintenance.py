@@ -152,7 +152,7 @@ class MaintenanceModule:
     def __init__(self, module: AnsibleModule) -> None:
         self.module = module
         self.client = _client.Client.of(module)
-        _client.require_manager(self.client)
+        self.is_rehearsal = bool(_client.require_manager(self.client)["Swarm"].get("Rehearsal"))
         self.node_id = module.params["node"]
         self.path = f"/nodes/{self.node_id}"
         self.node = self.client.get(self.path)
@@ -176,11 +176,7 @@ class MaintenanceModule:
             for copy in volume["Copies"]:
                 if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
                     found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
-        services = self.list_services_on_node()
-        for service in services:
-            spec = service["Spec"]
-            paths = (one for one in _maintenance.list_writable_binds(spec) if one.rstrip("/") not in names)
-            found += [f"bind mount {path} ({spec['Name']})" for path in paths]
+        found += [f"host path {path}" for path in self.list_host_paths() if path not in names]
         if staying := [volume for volume in awaited if not _maintenance.moves_on_drain(volume, self.node)]:
             self.module.warn(
                 f"This data stays on {self.hostname}: {_removal.name_data(staying)}. "
@@ -192,9 +188,19 @@ class MaintenanceModule:
                 "Tasks that move to another node start without it."
             )
 
+    def list_host_paths(self) -> list[str]:
+        """Return the host paths with data. A failure must not prevent a drain or a reset."""
+        try:
+            own = [one for one in self.plan_departure()["Nodes"] if one["ID"] == self.node_id]
+        except ApiError as error:
+            self.module.warn(f"Could not list the host paths with data on {self.hostname}: {error}")
+            return []
+        return [name for one in own for name in one["Data"] if name.startswith("/")]
+
     def check_movable(self) -> None:
         staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
-        self.refuse_removal(staying + [one for one in self.list_global_only() if one not in staying])
+        self.refuse_removal(staying)
+        self.check_global_volumes()
         self.report_diverged()
         if staying:
             self.module.warn(
@@ -225,16 +231,31 @@ class MaintenanceModule:
             if _removal.is_owned(volume, self.node_id) or _removal.list_waiting_claims(volume, self.node_id)
         ]
 
-    def list_global_only(self) -> list[Json]:
-        """Return the volumes of global services of which no node that stays has a copy."""
-        specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
-        leaving, volumes = self.module.params["nodes"], self.client.get("/swarm-agent/volumes")
-        return [one for one in volumes if _removal.is_only_global_copy(one, self.node_id, specs, leaving)]
+    def plan_departure(self) -> Json:
+        """Return the leader's plan for the removal of the node and those that leave with it."""
+        if self.is_rehearsal:  # it plans no removal, and has only copies of data
+            return {"Nodes": [], "Obstacles": []}
+        leaving = {self.node_id, *self.module.params["nodes"]}
+        known = [node["ID"] for node in self.client.get("/nodes") if node["ID"] in leaving]
+        plan: Json = self.client.call("POST", "/swarm-agent/departures", {"plan": "1"}, {"Absent": known})
+        return plan
+
+    def check_global_volumes(self) -> None:
+        """Refuse a reachable node that has the only copy of a global service's volume."""
+        if _former_nodes.is_down(self.node) and not self.module.params["reachable"]:
+            return
+        obstacles = (one for one in self.plan_departure()["Obstacles"] if one["Code"] == "global-volume")
+        if texts := [one["Text"] for one in obstacles if one["Node"] == self.hostname]:
+            raise self.build_refusal(texts)
 
     def select_stateful(self, services: list[Json]) -> list[Json]:
-        """Return the services whose tasks wait for the node during its maintenance."""
-        waiting = {claim["Service"] for volume in self.list_awaited() for claim in volume["Claims"]}
-        return [s for s in services if s["Spec"]["Name"] in waiting or _maintenance.is_stateful(s["Spec"])]
+        """Return the services with data on the node, whose tasks wait for it during its maintenance."""
+        names = {claim["Service"] for volume in self.list_awaited() for claim in volume["Claims"]}
+        for volume in self.client.get("/swarm-agent/volumes"):
+            for copy in volume["Copies"]:
+                if (copy["NodeID"], copy["State"]) == (self.node_id, "current"):
+                    names.update(copy["Services"])
+        return [service for service in services if service["Spec"]["Name"] in names]
 
     def refuse_removal(self, volumes: list[Json]) -> None:
         """A lost host's volumes cannot move, and only the managed ones can be recovered."""
@@ -254,13 +275,11 @@ class MaintenanceModule:
             ]
         else:
             advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
-        data = _removal.name_data(volumes)
-        lines = [
-            f"{self.hostname} was not removed: it has the only current copy of {data}.",
-            *advice,
-            f"To give up the data instead, run: {_removal.format_override(self.node)}",
-        ]
-        raise ApiError("\n".join(lines))
+        raise self.build_refusal([f"it has the only current copy of {_removal.name_data(volumes)}.", *advice])
+
+    def build_refusal(self, lines: list[str]) -> ApiError:
+        override = f"To give up the data instead, run: {_removal.format_override(self.node)}"
+        return ApiError(f"{self.hostname} was not removed: " + "\n".join([*lines, override]))
 
     def switch(self) -> None:
         moved = _switchover.StandbySwitcher(self.module, self.node, self.activate).run()
@@ -327,8 +346,9 @@ class MaintenanceModule:
             self.module.warn(f"Could not rebalance {where} {self.hostname}: {error}. Run swarmctl rebalance.")
 
     def move_tasks(self, direction: str) -> None:
-        services = [one for one in self.client.get("/services") if _maintenance.can_rebalance(one)]
-        names = [service["Spec"]["Name"] for service in services]
+        """Apply the leader's moves to or from the node. It leaves tasks with data where they are."""
+        settled = (one["Spec"] for one in self.client.get("/services") if not _maintenance.is_updating(one))
+        names = [spec["Name"] for spec in settled if _maintenance.count_replicas(spec) > 1]
         if not names:  # an empty list would select all services
             return
         moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]

@@ -8,6 +8,7 @@ import contextlib
 import http.client
 import json
 import re
+import shlex
 import socket
 import sys
 import threading
@@ -218,7 +219,7 @@ def explain_failure(path: str, err: OSError | http.client.HTTPException, remark:
     advice = "Is it running (systemctl status swarm-agent)?"
     if path.startswith(SSH) and urlsplit(path).username != "root":
         advice += ' After "permission denied", add the user to the group docker.'
-        advice += f" A shared login keeps its old groups until you run ssh -O exit {path}"
+        advice += f" A shared login keeps its old groups until you run ssh -O exit {shlex.quote(path)}"
     elif isinstance(err, FileNotFoundError):
         advice += " For another host, use -H ssh://USER@HOST or DOCKER_HOST."
     return AgentUnavailable(f"{subject}: {str(err) or 'no answer'}. {advice}{remark}")

@@ -178,13 +178,14 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:
         )
     _write_ansible_config()
     first, is_remembered = logins[0], _remember(project, path, arguments)
+    quoted_url = shlex.quote(first.url)
     print("\n" + wrap("Install the swarm, and deploy the Compose project of the current directory:"))
     print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")
     if first.user != "root":
-        print(f"  ssh -t {first.url} sudo usermod -aG docker {first.user}")
-    print("  swarmctl stack deploy" if is_remembered else f"  swarmctl -H {first.url} stack deploy NAME")
+        print(f"  ssh -t {quoted_url} sudo usermod -aG docker {shlex.quote(first.user)}")
+    print("  swarmctl stack deploy" if is_remembered else f"  swarmctl -H {quoted_url} stack deploy NAME")
     if first.user != "root":
-        print(wrap(f"If ssh shares logins (ControlPersist), run ssh -O exit {first.url} after usermod."))
+        print(wrap(f"If ssh shares logins (ControlPersist), run ssh -O exit {quoted_url} after usermod."))
     if any(login.user != "root" for login in logins):
         print(wrap("If sudo needs a password, add --ask-become-pass to the first command."))
 

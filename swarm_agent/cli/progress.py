@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
@@ -315,7 +316,7 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
     if answer["Availability"] != "drain":
         said = (
             f"{name} keeps its tasks, because its availability is {answer['Availability']}. To move them, "
-            f"run docker node update --availability drain {name}"
+            f"run docker node update --availability drain {shlex.quote(name)}"
         )
         return Sight(rows, steps, ended=said, code=EXIT_FAILED)
     if not left and answer["MovingVolumes"]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import shlex
 import sys
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -193,7 +194,7 @@ def drain(path: str, arguments: argparse.Namespace) -> None:
     answer = left_on(path, arguments.node)
     print(json.dumps(answer, indent=2) if arguments.json else "\n".join(told(answer)), flush=True)
     if answer["Availability"] != "drain" and not arguments.json:
-        start = f"docker node update --availability drain {escape_controls(answer['Node'])}"
+        start = f"docker node update --availability drain {shlex.quote(escape_controls(answer['Node']))}"
         print(f"note: this only shows a drain. To begin one, run: {start}", file=sys.stderr)
 
 

@@ -5,6 +5,7 @@ Other remedies belong in the code's section of the manual, which ``swarmctl help
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -19,6 +20,7 @@ class Code(NamedTuple):
     """``do`` may contain ``{node}`` and names that :func:`finding` is given.
 
     Commands take ``{reference}``: the node's name, or its id if several nodes have that name.
+    They take ``{quoted}`` for a ``name`` that may be a path or contain characters of the shell.
     """
 
     severity: Severity  # the usual one; a service without any running task is critical
@@ -366,7 +368,7 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A service's former container writes to its data, or will after a reboot",
         "two servers on the same files can lose or damage data",
-        "on {node}, run docker stop {name} && docker rm {name}. If both were running, restart the service "
+        "on {node}, run docker stop {quoted} && docker rm {quoted}. If both were running, restart the service "
         "and check its data",
         examined=True,
     ),
@@ -376,7 +378,7 @@ CODES: Final[dict[str, Code]] = {
         "each server overwrites the other's files, and stopping them in the wrong order can destroy the "
         "database",
         "do not use docker stop or docker compose down on {name}. On {node}, first run docker exec TASK "
-        "pg_dumpall -U postgres > dump.sql. Next run docker rm -f {name} && docker stop -t 600 TASK. Then "
+        "pg_dumpall -U postgres > dump.sql. Next run docker rm -f {quoted} && docker stop -t 600 TASK. Then "
         "check the data, and restore the dump if the data is damaged",
         examined=True,
     ),
@@ -540,7 +542,7 @@ CODES: Final[dict[str, Code]] = {
         "The certificate of a host name could not be obtained",
         "clients can connect only while this host name has an earlier certificate that is still valid",
         "check that {name} reaches port 80 of the proxy hosts, or with DNS-01 that the provider accepts its "
-        "secret, then run swarmctl certificate renew {name}",
+        "secret, then run swarmctl certificate renew {quoted}",
     ),
     "ROUTE_CERTIFICATE_EXPIRING": Code(
         WARNING,
@@ -554,8 +556,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A task uses an empty or older copy of its volume",
         "the task cannot see the data in the other copy, and copies are never merged",
-        "to go back: swarmctl volume use {name} {previous}{scope}; "
-        "to keep this copy: swarmctl volume accept {name}{scope}",
+        "to go back: swarmctl volume use {quoted} {quoted_node}{scope}; "
+        "to keep this copy: swarmctl volume accept {quoted}{scope}",
     ),
     "VOLUME_UNAVAILABLE": Code(
         CRITICAL,
@@ -579,13 +581,13 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A volume cannot move off a drained node",
         "the volume's task keeps running on the drained node, and the move is retried",
-        "choose a node that can store the volume, and run swarmctl volume move {name} NODE",
+        "choose a node that can store the volume, and run swarmctl volume move {quoted} NODE",
     ),
     "VOLUME_REPLICATION_DEGRADED": Code(
         WARNING,
         "A standby is missing, failing or behind",
         "if the volume's node fails now, more data is lost than you configured, or all of it",
-        "check that each standby is up and has free space in its pool; swarmctl volume inspect {name} shows "
+        "check that each standby is up and has free space in its pool; swarmctl volume inspect {quoted} shows "
         "their state",
     ),
     "STANDBY_IMAGE_MISSING": Code(
@@ -831,7 +833,11 @@ def finding(
     ``more``: ``service``, and what the code's advice needs besides it and the node. What a node reports may lack it.
     """
     known = CODES.get(code, _UNKNOWN)
-    advice = known.do.format_map(defaultdict(str, {"reference": node, **more}, node=node))
+    words = {
+        "reference": shlex.quote(more.get("reference", node)),
+        "quoted": shlex.quote(more.get("name", "")),
+    }
+    advice = known.do.format_map(defaultdict(str, more | words, node=node))
     service = more.get("service", "")
     # The host of a service's finding, or the odd one out in an upgrade, changes while the problem lasts.
     subject = service or (node if code != "RELEASES_DIFFER" else "")

@@ -1,14 +1,19 @@
-"""The real parsers accept every ``swarmctl`` command and every playbook that a message names."""
+"""The real parsers accept every ``swarmctl`` command and every playbook that a message names.
+
+Each value in a printed command is also one word for the shell.
+"""
 
 import contextlib
 import io
 import re
+import shlex
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.action import swarm_inventory
 
 from swarm_agent.cli import arguments_parser
 from swarm_agent.core.objects.causes.manual_sections import SECTIONS
+from swarm_agent.status.findings import finding
 from tests.lib import messages
 
 PARSER = arguments_parser()
@@ -24,6 +29,51 @@ COMMAND = re.compile(
     rf"(?P<words>(?: (?!(?:{'|'.join(PROSE.split())})(?![\w-]))"
     r"[\w/=*@-]+(?:[.:,][\w/=*@-]+)*)+)"
 )
+
+UNQUOTED = "@?"
+PROGRAMS = "swarmctl|docker|ansible-playbook|ssh|sudo|restic -r|btrfs subvolume|journalctl|du|git|cp|chown"
+SHELL_COMMAND = re.compile(
+    rf"(?<![\w./-])(?:{PROGRAMS}|--[a-z-]+|-c)"
+    rf"(?:(?<![,;:.)]) (?!(?:{'|'.join(PROSE.split())}|did|failed)(?![\w-])|\()\S+)+"
+)
+# Expressions that are quoted, or whose values never need it.
+ONE_WORD = re.compile(
+    r"""
+    (shlex\.)?(quote|join)\(.* | .*\|\ quote | quoted\w* | reference | (advice\.)?name_node\(.*
+    # the leader makes or validates these names
+    | (.*[._])?(id|id_|slot|service|service_name|spec\.name|stack|identity|fingerprint|code|number|replicas)
+    | .*\['(ID|TaskID|Service|Slot|Fingerprint|Code)'\]
+    # our own constants, verbs and options
+    | (\w+\.)?[A-Z_]+ | (.*\.)?(verb|action) | force | scope | options | .*format_scope\(.*
+    | '\ --[a-z-]+'\ \*\ .*
+    """,
+    re.VERBOSE,
+)
+# The first argument of these commands is a validated name, such as that of a service or a managed volume.
+NAMED = re.compile(
+    r"(swarmctl (why|logs|run|start|stop|restart|retry|pause|scale|revisions|rollback|deploy|help"
+    r"|volume (backups?|restore|verify|rekey|files|cancel|failover|prune)|(stack|identity|secret|notify) \S+)"
+    rf"|docker service \w+|--backup(-of)?|--accept-loss)( --force)? ({re.escape(UNQUOTED)})+"
+)
+# Texts that only look like advice, and commands whose values are our own.
+EXEMPT = {
+    "access/api/listeners.py": "docker --host",
+    "cli/__init__.py": "swarmctl",
+    "cli/contexts.py": "--host",
+    "cli/doctor.py": "swarmctl help CODE",
+    "cli/identities/context_file.py": "--address",
+    "cli/links/ssh.py": "ssh",
+    "cli/migrate.py": "--from",
+    "cli/projects/hints.py": ("swarmctl @?", "docker @?"),
+    "images/builds/engine.py": "docker @?",
+    "images/builds/project.py": "docker save",
+    "stacks/compose/names.py": "docker compose calls",
+    "module_utils/_firewall_rules.py": "--permanent",
+    "module_utils/_former_nodes.py": "--extra-vars",
+    "module_utils/_haproxy.py": "--cacheonly",
+    "plugin_utils/migration_plan.py": ("git", "ansible-playbook"),
+    "plugin_utils/port_verdict.py": ("--dports", "--permanent"),
+}
 
 
 def find_error(words):
@@ -83,3 +133,45 @@ def test_commands_in_messages_are_accepted():
 def test_wrong_advice_is_rejected(text, cause):
     (problem,) = list_problems(text)
     assert cause in problem
+
+
+def mark_value(expression):
+    return messages.VALUE if ONE_WORD.fullmatch(expression) else UNQUOTED
+
+
+def list_unquoted(text):
+    return [one for one in SHELL_COMMAND.findall(text) if UNQUOTED in NAMED.sub("", one)]
+
+
+def test_values_in_commands_are_quoted():
+    texts = messages.list_messages(re.compile(rf"(?:{PROGRAMS}|--[a-z-]+|-c) "), mark_value)
+    assert sum(len(SHELL_COMMAND.findall(one.text)) for one in texts) > 300
+    problems = [
+        f"{place}: {command}"
+        for place, text in texts
+        for command in list_unquoted(text)
+        if not any(f"/{file}:" in place and command.startswith(start) for file, start in EXEMPT.items())
+    ]
+    assert not problems, f"pass each {UNQUOTED} through shlex.quote:\n" + "\n".join(problems)
+
+
+@pytest.mark.parametrize(
+    ("text", "expression", "is_right"),
+    [
+        ("run swarmctl volume accept {}", "claim.volume", False),
+        ("run swarmctl volume accept {}", "shlex.quote(claim.volume)", True),
+        ("run swarmctl volume backup {}", "volume.id", True),
+        ("run swarmctl why {}", "name", True),
+        ("run docker service update --label-add key={} web", "name", False),
+        (" --node {}", "host", False),
+        ("run swarmctl doctor on {}", "host", True),
+    ],
+)
+def test_unquoted_value_is_rejected(text, expression, is_right):
+    assert (not list_unquoted(text.format(mark_value(expression)))) == is_right
+
+
+def test_finding_keeps_a_path_in_one_word():
+    path = "/srv/Ann's {data}; $HOME"
+    advice = finding("VOLUME_MOVED", "w2", "", "", name=path, quoted_node="w1").do
+    assert shlex.split(advice.rpartition("this copy: ")[2]) == ["swarmctl", "volume", "accept", path]

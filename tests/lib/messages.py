@@ -14,16 +14,19 @@ _FIELD = re.compile(r"\{\{.*?\}\}|\{[\w\[\]]*\}|%[sd]")
 _MODULE_DOCS = ("DOCUMENTATION", "EXAMPLES", "RETURN")
 
 
-def list_messages(wanted):
-    """Return the texts of several words that match a pattern. Only files that match it are parsed."""
+def list_messages(wanted, mark=lambda _expression: VALUE):
+    """Return the texts of several words that match a pattern. Only files that match it are parsed.
+
+    ``mark`` gets the expression of each value that is filled in, and returns what stands for it.
+    """
     folders = (ROOT / "swarm_agent", *(COLLECTION / name for name in ("plugins", "playbooks", "roles")))
     paths = (path for folder in folders for path in sorted(folder.rglob("*")) if not path.is_symlink())
     return [
-        Example(f"{path.relative_to(ROOT)}:{line}", _FIELD.sub(VALUE, text))
+        Example(f"{path.relative_to(ROOT)}:{line}", _FIELD.sub(lambda one: mark(one[0].strip("{} ")), text))
         for path in paths
         if path.suffix in _READERS and wanted.search(source := path.read_text())
         for line, text in _READERS[path.suffix](source)
-        if " " in text and wanted.search(text)
+        if " " in _FIELD.sub("", text) and wanted.search(text)
     ]
 
 
@@ -39,10 +42,17 @@ def _read_python(source):
             case ast.Constant(value=str(text)):
                 yield node.lineno, text
             case ast.JoinedStr(values=parts):
-                yield node.lineno, "".join(p.value if isinstance(p, ast.Constant) else VALUE for p in parts)
+                yield node.lineno, "".join(map(_format_part, parts))
                 nodes += (part for part in parts if not isinstance(part, ast.Constant))
             case _:
                 nodes += ast.iter_child_nodes(node)
+
+
+def _format_part(part):
+    """Return an f-string's text as it is, and its expression in the form of Jinja."""
+    if isinstance(part, ast.Constant):
+        return part.value
+    return "{{" + re.sub(r"[{}\n]", "", ast.unparse(part.value)) + "}}"
 
 
 def _read_yaml(source):

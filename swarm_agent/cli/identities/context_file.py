@@ -7,6 +7,7 @@ import contextlib
 import io
 import json
 import os
+import shlex
 import sys
 import zipfile
 from collections.abc import Iterator
@@ -36,7 +37,9 @@ def issue_context(path: str, target: str, arguments: argparse.Namespace) -> None
         )
     print(f"issued key {answer['Fingerprint']} for {url}", file=sys.stderr)
     if arguments.output != "-":
-        print(f"on the client, run: docker context import NAME {arguments.output}", file=sys.stderr)
+        print(
+            f"on the client, run: docker context import NAME {shlex.quote(arguments.output)}", file=sys.stderr
+        )
 
 
 def _parse_address(text: str) -> tuple[str, int | None]:

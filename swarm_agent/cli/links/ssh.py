@@ -20,6 +20,7 @@ import contextlib
 import itertools
 import os
 import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -218,7 +219,7 @@ class SshLink(AgentLink):
         return self._start_session([*ssh_options.list_options(settings), "-S", "none"], remote_socket)
 
     def _start_session(self, options: list[str], remote_socket: str, remote: str = "") -> LinkChannel:
-        remote = remote or f"docker --host unix://{remote_socket} system dial-stdio"
+        remote = remote or f"docker --host {shlex.quote('unix://' + remote_socket)} system dial-stdio"
         command = ["ssh", *options, *self._destination, remote]
         if not self._settings:
             return self._start_channel(command, remote_socket, None)

@@ -7,6 +7,7 @@ stacks that already run.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -37,9 +38,9 @@ def describe_unread(variables: Mapping[str, str]) -> str:
     """Explain why a stack with Swarm's meaning has other files than under ``docker compose``."""
     files = list_compose_files(variables)
     if variables.get("COMPOSE_FILE"):
-        options = " ".join(f"-c {name}" for name in files)
+        options = " ".join(f"-c {shlex.quote(name)}" for name in files)
         return f"COMPOSE_FILE is read only with x-swarm-defaults: recommended. Pass {options}"
-    advice = f"rename it to {_name_override(files[0])}, or pass -c {files[0]} to leave it out"
+    advice = f"rename it to {_name_override(files[0])}, or pass -c {shlex.quote(files[0])} to leave it out"
     return f"{files[-1]} is not read, although docker compose would read it: {advice}"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 from typing import Any
 
@@ -43,7 +44,8 @@ def _read_arguments(path: str, arguments: argparse.Namespace) -> tuple[str, str 
     if all(one["Name"] != given for one in call(path, "GET", "/swarm-agent/stacks")):
         return project, given
     if any(one["Description"]["Hostname"] == given for one in call(path, "GET", "/nodes")):
-        raise Failed(f"{given} is a stack and a node: name both, as in swarmctl stack move {project} {given}")
+        command = f"swarmctl stack move {shlex.join((project, given))}"
+        raise Failed(f"{given} is a stack and a node: name both, as in {command}")
     return given, None
 
 

@@ -6,6 +6,7 @@ import argparse
 import base64
 import contextlib
 import re
+import shlex
 import sys
 from collections.abc import Iterator, Mapping
 
@@ -36,13 +37,13 @@ def confirm_second_stack(
     if not (service or is_profile) or not (first := _find_first_stack(path, name, service)):
         return
     if service:
-        only = " ".join(f"--only {one}" for one in dict.fromkeys((*arguments.only, service)))
+        options = " ".join(f"--only {shlex.quote(one)}" for one in dict.fromkeys((*arguments.only, service)))
         kind, advice = (
             "service",
-            f"To update the service in stack {first}, run swarmctl deploy {first} {only}",
+            f"To update the service in stack {first}, run swarmctl deploy {first} {options}",
         )
     else:
-        kind, advice = "profile", f"To include it in stack {first}, write --profile {name}"
+        kind, advice = "profile", f"To include it in stack {first}, write --profile {shlex.quote(name)}"
     mistake = f"{name} is a {kind}, but the argument names a stack"
     if arguments.only and arguments.verb == "deploy":
         raise Failed(f"nothing was changed: {mistake}, because --only takes one service. {advice}")

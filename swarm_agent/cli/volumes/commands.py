@@ -129,8 +129,8 @@ def _select(path: str, arguments: argparse.Namespace, verb: str, body: dict[str,
 
 def move(path: str, arguments: argparse.Namespace) -> None:
     if finished := run_operation(path, arguments, "move", {"Node": arguments.node, "From": arguments.source}):
-        group = " --group" if finished.volumes[arguments.volume].get("Group") else ""
-        print(f"the previous copy is kept until: swarmctl volume prune {arguments.volume}{group}")
+        options = " --group" if finished.volumes[arguments.volume].get("Group") else ""
+        print(f"the previous copy is kept until: swarmctl volume prune {arguments.volume}{options}")
 
 
 def fail_over(path: str, arguments: argparse.Namespace) -> None:

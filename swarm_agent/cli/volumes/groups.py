@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 from typing import NamedTuple
 
@@ -33,7 +34,8 @@ def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
     copies = [copy for one in chosen for copy in _select_copies(one, node_id, force=arguments.force)]
     nodes = set() if arguments.group else {copy["NodeID"] for copy in copies}
     if left := [one["Name"] for one in others if any(copy["NodeID"] in nodes for copy in one["Kept"])]:
-        options = f"{f' --node {arguments.node}' if arguments.node else ''}{' --force' * arguments.force}"
+        options = f" --node {shlex.quote(arguments.node)}" if arguments.node else ""
+        options += " --force" * arguments.force
         _warn(
             f"this deletes only a part of the group's kept copy, and leaves that of {', '.join(left)}",
             f"to delete all of it, run swarmctl volume prune {name} --group{options}",
@@ -62,10 +64,12 @@ def check_use(path: str, arguments: argparse.Namespace) -> None:
     if not apart or (node_id := _resolve_node(path, arguments.node)) == volume["OwnerID"]:
         return
     if any((copy["NodeID"], copy["Name"]) == (node_id, name) for copy in volume["Kept"]):
-        command = f"swarmctl volume restore {name} --group --copy {name} --node {arguments.node}"
+        options = shlex.join(("--copy", name, "--node", arguments.node))
+        command = f"swarmctl volume restore {name} --group {options}"
         remedy = f"to return the whole group to its copy there, run {command}"
     else:
-        remedy = f"to move the whole group with its data, run swarmctl volume move {name} {arguments.node}"
+        command = f"swarmctl volume move {shlex.quote(name)} {shlex.quote(arguments.node)}"
+        remedy = f"to move the whole group with its data, run {command}"
     left = ", ".join(one["Name"] for one in apart)
     _warn(f"this splits the group of {name}, and leaves {left} on {apart[0]['Owner']}", remedy)
     _ask(arguments, "split the group?", "nothing was changed")

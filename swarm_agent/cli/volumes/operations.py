@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 import time
 from typing import Any, NamedTuple
@@ -136,7 +137,9 @@ def finish_operation(path: str, name: str, verb: str, started: Json) -> Finished
 def _check_result(finished: FinishedOperation, name: str, subject: str) -> None:
     result = finished.results.get(name)
     if result is None:
-        raise Failed(f"{subject} has ended with an unknown result: see swarmctl volume inspect {name}")
+        raise Failed(
+            f"{subject} has ended with an unknown result: see swarmctl volume inspect {shlex.quote(name)}"
+        )
     if result["Error"]:
         backup = finished.volumes[name]["LastBackup"]
         is_stored = result["Kind"] == "backup" and backup and backup["At"] == result["StartedAt"]

@@ -12,6 +12,7 @@ A global service follows no volume: each of its tasks has the copy of its own no
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
@@ -171,7 +172,8 @@ def _list_remains(view: View, node: Node, known: Container[str]) -> Iterator[tup
 def _format_return(view: View, node: Node, name: str) -> str:
     stored = view.volume_claims.by("volume", name)
     claim = max(stored, key=lambda one: node.id in (left.id for left in other_copies.list_left(view, one)))
-    command = f"swarmctl volume use {name} {node.description.hostname}{claims.format_scope(view, claim)}"
+    scope = claims.format_scope(view, claim)
+    command = f"swarmctl volume use {shlex.quote(name)} {shlex.quote(node.description.hostname)}{scope}"
     return f"To return to that data, keep the node and make it active, and run {command}"
 
 

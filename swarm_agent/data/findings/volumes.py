@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -24,7 +25,7 @@ from swarm_agent.status.findings import Finding, finding
 
 _NO_WAY_BACK = (
     "no node has the earlier data. If a removed host still has it, join that host again. "
-    "To keep this copy, run swarmctl volume accept {}{}"
+    "To keep this copy, run swarmctl volume accept {quoted}{scope}"
 )
 
 
@@ -39,7 +40,7 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         older = [] if left else [node for node in former if node and volumes.has_copy(node, claim.volume)]
         hosts = ", ".join(node.description.hostname for node in older)
         back = [advice.name_node(view, node.id) for node in left or older]
-        scope = claims.format_scope(view, claim)
+        quoted, scope = shlex.quote(claim.volume), claims.format_scope(view, claim)
         found = finding(
             "VOLUME_MOVED",
             claim.current.hostname,
@@ -49,10 +50,10 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             degree=len(claim.previous),
             service=claim.service,
             name=claim.volume,
-            previous=next(iter(back), "NODE"),
+            quoted_node=next(iter(back), "NODE"),
             scope=scope,
         )
-        yield found if back else replace(found, do=_NO_WAY_BACK.format(claim.volume, scope))
+        yield found if back else replace(found, do=_NO_WAY_BACK.format(quoted=quoted, scope=scope))
 
 
 def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:

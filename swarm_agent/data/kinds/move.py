@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -115,7 +116,7 @@ def _describe_namesake(view: View, name: str, node: Node) -> str:
     if node.id in other_copies.list_nodes(view, name, "left"):
         return (
             f"node {host} has earlier data of volume {name}, which the current copy lacks. Choose another "
-            f"node, or return to that data with swarmctl volume use {name} {host}"
+            f"node, or return to that data with swarmctl volume use {shlex.quote(name)} {shlex.quote(host)}"
         )
     was_moved = (volume := view.volumes.get(name)) is not None and volume.epoch > 1
     doubt = ", or an earlier copy that the swarm has not recorded" if was_moved else ""
@@ -204,7 +205,7 @@ class MoveKind(OperationKind):
             return keep_remains(view, volume, operation, now, is_owners_data=True), operation
         error = (
             f"start on {volume.hostname}: {operation.error}. The volume stays there. To move it back, run "
-            f"swarmctl volume move {volume.id} {managed.get_hostname(view, operation.source)}"
+            f"swarmctl volume move {volume.id} {shlex.quote(managed.get_hostname(view, operation.source))}"
         )
         return volume, replace(operation, error=error)
 

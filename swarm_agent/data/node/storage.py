@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shlex
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
@@ -161,7 +162,7 @@ class VolumeStorage:
             raise VolumeError(
                 f"this node's pool has data of an earlier volume named {step.volume}. Choose another node. "
                 "If nobody needs that data, you can instead delete it with btrfs subvolume delete "
-                f"{pool.live}"
+                f"{shlex.quote(str(pool.live))}"
             )
         return volume
 

@@ -20,6 +20,7 @@ The API shows 1 and 2 as ``NewerCopy``, so that clients need no rule of their ow
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
@@ -354,7 +355,10 @@ def format_reunion(view: View, places: Mapping[str, str]) -> str:
         leaving = {name: source for name, source in places.items() if source != target}
         if not any(_has_namesake(view, name, target) for name in leaving):
             first = {source: name for name, source in reversed(leaving.items())}  # the others move with it
-            moves = (f"swarmctl volume move {name} {name_node(view, target)}" for name in first.values())
+            moves = (
+                f"swarmctl volume move {shlex.quote(name)} {name_node(view, target)}"
+                for name in first.values()
+            )
             return f"to bring them together, run {', and then '.join(moves)}"
     return "see swarmctl volume move"
 
@@ -441,8 +445,9 @@ def _format_restores(view: View, volume: ManagedVolume) -> str:
     remedies = _list_restores(view, volume)
     is_owner_lost = lost_node(view.nodes.get(volume.owner))
     holders = data_map.list_holders(view, data_map.list_group(view, volume.id, "readers")[1:])
-    host = next((name_node(view, node.id) for node in holders), "NODE") if is_owner_lost else volume.hostname
-    start_empty = f"swarmctl volume use {volume.id} {host} --allow-empty"
+    elsewhere = next((name_node(view, node.id) for node in holders), "NODE")
+    quoted_node = elsewhere if is_owner_lost else shlex.quote(volume.hostname)
+    start_empty = f"swarmctl volume use {volume.id} {quoted_node} --allow-empty"
     if not remedies or (is_owner_lost and not _is_saved(view, volume)):
         give_up = describe_prerequisite(view, volume.id) or f"to continue without its data, run {start_empty}"
         return "; otherwise, ".join(filter(None, ("; ".join(remedies), give_up)))
@@ -615,9 +620,9 @@ def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
 
 
 def name_node(view: View, node_id: str) -> str:
-    """A host that has rejoined shares its name with its former node."""
+    """Return a node as one word of a command. A rejoined host shares its name with its former node."""
     host = managed.get_hostname(view, node_id)
-    return host if len(list(view.nodes.by("hostname", host.lower()))) == 1 else node_id
+    return shlex.quote(host) if len(list(view.nodes.by("hostname", host.lower()))) == 1 else node_id
 
 
 def _describe_copy(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:

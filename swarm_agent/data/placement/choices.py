@@ -29,9 +29,9 @@ def format_choices(
     siblings.sort(key=lambda one: one.volume)
     targets = _list_targets(view, usage, claim, siblings, used, requirements, preferences)
     target = next(targets, None)
-    host = advice.name_node(view, target.id) if target else "NODE"
+    quoted_node = advice.name_node(view, target.id) if target else "NODE"
     scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
-    command = f"swarmctl volume use {shlex.quote(claim.volume)} {host}{scope}"
+    command = f"swarmctl volume use {shlex.quote(claim.volume)} {quoted_node}{scope}"
     has_copy = target is not None and target is not node and _has_data(target, claim)
     lacking = " and ".join(describe_data(c.volume) for c in siblings if not _has_data(target, c))
     if lacking or not has_copy:  # the command switches all data of the task
@@ -41,9 +41,9 @@ def format_choices(
         return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
     if has_copy:
         copy = "another task's copy" if target and target.id in used else "the older copy"
-        without = f"to continue from {copy} on {host}, run {command}"
+        without = f"to continue from {copy} on {quoted_node}, run {command}"
     elif is_directory(claim.volume):
-        without = f"to start without it, make sure that {host} has the directory, and run {command}"
+        without = f"to start without it, make sure that {quoted_node} has the directory, and run {command}"
     else:
         without = f"to start empty, run {command}"
     if claim.current.deleted:
@@ -64,7 +64,7 @@ def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable
         # A move sets aside the copy that an earlier move has left, but no other volume of that name.
         held = (one for one in group if one in node.description.volumes)
         if all(node.id in other_copies.map_former(view.volumes.get(one)) for one in held):
-            return f", or run swarmctl volume move {name} {advice.name_node(view, node.id)}"
+            return f", or run swarmctl volume move {shlex.quote(name)} {advice.name_node(view, node.id)}"
     return ""
 
 

@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass
 
 from swarm_agent.core.control import slot_volumes
@@ -138,5 +139,5 @@ def _describe_open(use: DirectoryUse, task: Task) -> str:
         return f"the database in {data} is still in use by {user} on node {host}"
     return (
         f"the database in {data} may still be in use by {user} on node {host}, which is down: wait for "
-        f"that node, or switch its host off and run docker node rm {host}"
+        f"that node, or switch its host off and run docker node rm {shlex.quote(host)}"
     )

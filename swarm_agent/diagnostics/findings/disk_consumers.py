@@ -37,7 +37,7 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ),
     ConsumerKind.CONTAINER_FILES: (
         "files in container {name}",
-        "on {node}, docker diff {name} lists the container's files",
+        "on {node}, docker diff {quoted} lists the container's files",
     ),
     ConsumerKind.VOLUME: (
         "volume {name}",
@@ -54,7 +54,7 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ConsumerKind.STATE: ("the agent's state in {name}", ""),
     ConsumerKind.PATH: (
         "files in {name}",
-        "on {node}, find the largest files with du -xah {name} | sort -h | tail",
+        "on {node}, find the largest files with du -xah {quoted} | sort -h | tail",
     ),
 }
 
@@ -74,7 +74,7 @@ def _explain(found: Finding, consumers: Sequence[DiskConsumer]) -> Finding:
         size = f"{'at least ' if one.partial else ''}{format_bytes(one.size)}"
         sizes.append(f"{subject.format(name=one.name)} ({size})")
         if remedy and one.size >= _REMEDY_SHARE * consumers[0].size:
-            remedies.append(remedy.format(name=shlex.quote(one.name), node=found.node))
+            remedies.append(remedy.format(name=one.name, quoted=shlex.quote(one.name), node=found.node))
     if not sizes:
         return found
     what = f"{found.what}. Most space is taken by {', '.join(sizes)}"

@@ -16,6 +16,7 @@ from __future__ import annotations
 import copy
 import json
 import secrets
+import shlex
 from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import IO, NamedTuple
@@ -161,7 +162,9 @@ class ProjectBuilder:
                 self._engine.untag(self._tags[0])
                 del self._tags[0]
         except ImageError as err:
-            self._progress.note(f"{err}; remove the temporary names with: docker rmi {' '.join(self._tags)}")
+            self._progress.note(
+                f"{err}; remove the temporary names with: docker rmi {shlex.join(self._tags)}"
+            )
 
     def _build(self, build: Json, platform: str) -> _Built:
         key = json.dumps([build["Options"], platform], sort_keys=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
@@ -120,7 +122,9 @@ def _check_exists(volume: Declared) -> None:
     reading, name = volume.fields.reading, volume.name
     known = reading.sources.volumes
     if known is not None and name not in known and TEMPLATED not in name:
-        text = f"no node has the external volume {name}: run docker volume create {name} on a node"
+        text = (
+            f"no node has the external volume {name}: run docker volume create {shlex.quote(name)} on a node"
+        )
         if not reading.sources.sees_all_volumes:
             text = (
                 f"no node has the external volume {name}, or this stack may not use it: ask an admin to "

@@ -111,7 +111,9 @@ def test_all_obstacles_are_reported_before_anything_moves():
         assert list_codes(await site.plan("w1")) == ["global-volume", "host-path", "no-node", "no-target"]
         assert list_codes(await site.plan("w1", LeaveData=True)) == ["no-node", "no-target"]
         assert "managers" in list_codes(await site.plan("m1"))
-        with pytest.raises(ApiError, match=r"(?s)no node was removed.*/srv/logs.*--leave-data.*must be w1"):
+        with pytest.raises(
+            ApiError, match=r"(?s)no node was removed.*/srv/logs.*w\d --leave-data.*must be w1"
+        ):
             await site.depart("w1")
         await asyncio.sleep(3)
         assert not (await site.show())["Nodes"]

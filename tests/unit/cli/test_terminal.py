@@ -31,6 +31,8 @@ def test_bar_shows_the_completed_share(capsys):
             "run swarmctl stack restore --lost, or wait",
             ["run", "  swarmctl stack restore --lost,", "  or wait"],
         ),
+        ("run docker rm '/it'\"'\"'s a, b' now.", ["run", "  docker rm '/it'\"'\"'s a, b' now."]),
+        ("or else pass -c 'my own.yml'", ["or else pass", "  -c 'my own.yml'"]),
         ("docker ps and then wait for it", ["docker ps and then", "  wait for it"]),
         ("    | a log line stays as it is", ["    | a log line stays as it is"]),
         ("  size: 4G  # a setting to paste", ["  size: 4G  # a setting to paste"]),

@@ -12,6 +12,7 @@ import ipaddress
 import json
 import logging
 import re
+import shlex
 import urllib.parse
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
@@ -208,10 +209,10 @@ class EngineNetworks:
         if status >= 400 and status != 404:
             raise EngineRefused(f"the engine cannot inspect network {network.config}: {_words(answer)}")
         if status == 404 or not answer.get("ConfigOnly"):
-            parent = "" if network.driver == local_networks.BRIDGE else " -o parent=INTERFACE"
+            options = "" if network.driver == local_networks.BRIDGE else " -o parent=INTERFACE"
             raise CannotMake(
                 f"network {network.name} needs the configuration network {network.config}, which this node does not have: "
-                f"create it there with `docker network create --config-only --subnet SUBNET{parent} {network.config}`"
+                f"create it there with `docker network create --config-only --subnet SUBNET{options} {shlex.quote(network.config)}`"
             )
 
     async def remove(self, network_id: str) -> None:

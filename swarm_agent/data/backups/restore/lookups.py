@@ -24,6 +24,7 @@ Until a plain volume exists, its record's owner only runs the lookup, and the ta
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -154,7 +155,8 @@ def describe(volume: ManagedVolume) -> str:
             f"backups ({lookup.error}). Its first backup checks again. To check now, run swarmctl volume "
             f"backup {name}"
         )
-    start_empty = f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
+    command = f"swarmctl volume use {shlex.quote(name)} {shlex.quote(volume.hostname)} --allow-empty"
+    start_empty = f"to start empty, run {command}"
     if lookup.state == "unmounted":
         return (
             f'volume "{name}" is new and may have backups, but {lookup.error}. Mount it on node '
@@ -178,7 +180,7 @@ def describe(volume: ManagedVolume) -> str:
         return (
             f'volume "{name}" started empty and is not backed up, because {found}. Choose its data: '
             f"{restore}, which replaces the present data. To keep the present data, run swarmctl volume "
-            f"accept {name}"
+            f"accept {shlex.quote(name)}"
         )
     return f'volume "{name}" is new and empty, but {found}: {restore}; {start_empty}'
 

@@ -24,6 +24,7 @@ Any restore warns:
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
@@ -310,7 +311,7 @@ def find_split(view: View, begun: Sequence[ManagedVolume]) -> RestoreRemark | No
         return None
     members = filter(None, map(view.volumes.get, sorted(set(data_map.list_group(view, name)) - names)))
     others = [one for one in members if describe_present(view, one.id).state == "healthy"]
-    copy, node = operation.copy, advice.name_node(view, operation.target)
+    copy, quoted_node = operation.copy, advice.name_node(view, operation.target)
     partners = [one for one in others if copy and other_copies.find_partner(view, volume, copy, one)]
     if not (left := [one for one in others if one.owner != operation.target or one in partners]):
         return None
@@ -319,16 +320,16 @@ def find_split(view: View, begun: Sequence[ManagedVolume]) -> RestoreRemark | No
         f"with the present data on {left[0].hostname}"
     )
     if copy is None:
-        remedy = (
-            f"to keep the group together, restore without --node, and run swarmctl volume move {name} {node}"
-        )
+        command = f"swarmctl volume move {shlex.quote(name)} {quoted_node}"
+        remedy = f"to keep the group together, restore without --node, and run {command}"
     elif partners == others:
-        command = f"swarmctl volume restore {name} --group --copy {copy.id} --node {node}"
+        command = f"swarmctl volume restore {name} --group --copy {copy.id} --node {quoted_node}"
         remedy = f"to restore the whole group, run {command}"
     elif partners:
-        remedy = f"restore the kept copies of {', '.join(one.id for one in partners)} on {node} too"
+        remedy = f"restore the kept copies of {', '.join(one.id for one in partners)} on {quoted_node} too"
     else:
-        remedy = f"to reunite the group afterwards, run swarmctl volume move {name} {left[0].hostname}"
+        command = f"swarmctl volume move {shlex.quote(name)} {advice.name_node(view, left[0].owner)}"
+        remedy = f"to reunite the group afterwards, run {command}"
     return RestoreRemark("split", name, text, remedy)
 
 

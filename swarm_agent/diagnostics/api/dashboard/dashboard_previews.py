@@ -211,7 +211,7 @@ async def _preview_node(
         button=button,
         fields=form,
         steps=steps,
-        command=f"docker node update --availability {availability} {name}",
+        command=f"docker node update --availability {shlex.quote(availability)} {shlex.quote(name)}",
         ansible=f"- swarm.cluster.swarm_node:\n    node: {name}\n    availability: {availability}",
         warnings=(*plan.get("Warnings", ()), *(volume.text for volume in outcome.volumes)),
     )

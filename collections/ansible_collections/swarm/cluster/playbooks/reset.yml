@@ -45,7 +45,7 @@
         msg: >-
           {{ inventory_hostname }} is a manager of another swarm than {{ cluster_manager }}, so nothing was
           removed. Reset it with that swarm's inventory. To destroy its state without a backup, run this
-          playbook with --limit {{ inventory_hostname }} -e cluster_force=true
+          playbook with --limit {{ inventory_hostname | quote }} -e cluster_force=true
       any_errors_fatal: true
       when:
         - not cluster_force | default(false) | bool

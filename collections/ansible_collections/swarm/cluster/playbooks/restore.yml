@@ -77,7 +77,7 @@
       ansible.builtin.fail:
         msg: >-
           {{ inventory_hostname }} is in a swarm. If it is the one of the backup, it would exist twice. Take the host out of it first
-          (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname }}), which ends all its tasks. If it is a surviving manager,
+          (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname | quote }}), which ends all its tasks. If it is a surviving manager,
           its state may be newer than the backup: recover the quorum there instead (docs/recovery.md)
       when:
         - cluster_before.state not in ['absent', 'inactive']

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shlex
 import subprocess
 import tempfile
 from collections.abc import Sequence
@@ -59,7 +60,7 @@ class DumpLoader:
             remedy = "deploy the volume's service with 0 replicas" if has_recipe else label
             raise VolumeError(
                 f"backup {backup.id} is a dump: {remedy}, or read it with: "
-                f"restic -r {self._repository.location} dump {backup.id} {DUMP}"
+                f"restic -r {shlex.quote(self._repository.location)} dump {backup.id} {DUMP}"
             )
         await remove_container(self._storage.engine, self._container)  # it survives a killed agent
         try:

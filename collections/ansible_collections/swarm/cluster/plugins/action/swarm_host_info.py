@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 
 from ansible.errors import AnsibleConnectionFailure
@@ -80,10 +81,11 @@ def engine_problems(host, guest, pending):
             "swarm_engine_settings and daemon.json" % ", ".join(engine["conflicts"])
         )
     if engine["swarm"] not in ("inactive", "") and not guest:
+        socket = f"unix://{engine['socket']}"
         found.append(
-            "the Docker Engine's own swarm mode is %s. To let both swarms share the engine, set swarm_engine_guest to true. Otherwise, move "
-            "its services elsewhere first. Then `docker --host unix://%s swarm leave --force` removes the host from that swarm. This ends its "
-            "remaining tasks and, on the last manager, that swarm is lost" % (engine["swarm"], engine["socket"])
+            f"the Docker Engine's own swarm mode is {engine['swarm']}. To let both swarms share the engine, set swarm_engine_guest to true. Otherwise, move "
+            f"its services elsewhere first. Then `docker --host {shlex.quote(socket)} swarm leave --force` removes the host from that swarm. This ends its "
+            "remaining tasks and, on the last manager, that swarm is lost"
         )
     return found
 

@@ -8,6 +8,7 @@ import difflib
 import ipaddress
 import json
 import re
+import shlex
 from pathlib import Path
 
 from ansible import context
@@ -310,11 +311,11 @@ class ActionModule(ActionBase):
                 elif unknown:
                     result["warnings"] = ["the swarm has no node %s, so there is nothing to remove" % ", ".join(unknown)]
             elif unnamed:
+                listed = ",".join(one.partition(" ")[0] for one in unnamed)
                 result["warnings"] = [
-                    "the swarm has nodes that are not in the inventory: %s. They are left unchanged. Add them to the "
+                    f"the swarm has nodes that are not in the inventory: {', '.join(unnamed)}. They are left unchanged. Add them to the "
                     "inventory, or remove them from the swarm: run the playbook swarm.cluster.scale with --extra-vars "
-                    "cluster_remove=%s"
-                    % (", ".join(unnamed), ",".join(one.partition(" ")[0] for one in unnamed))
+                    f"cluster_remove={shlex.quote(listed)}"
                 ]
             return result
         # A replacement may have the address of a lost host. That of an absent one would get it stopped.

@@ -92,8 +92,9 @@ class MoveAdvisor:
                 continue
             self._moving.update(planned["Volumes"])
             is_elsewhere = any(claim["NodeID"] != self._node["ID"] for claim in volume["Claims"])
-            source = f" --from {self._name(self._node)}" if is_elsewhere else ""
-            return f"To keep the data, run: swarmctl volume move {name} {self._name(target)}{source}"
+            options = f" --from {shlex.quote(self._name(self._node))}" if is_elsewhere else ""
+            command = f"swarmctl volume move {shlex.quote(name)} {shlex.quote(self._name(target))}{options}"
+            return f"To keep the data, run: {command}"
         return self._describe_obstacle(volume, errors[0])
 
     def _describe_obstacle(self, volume: Json, error: str) -> str:
@@ -109,7 +110,7 @@ class MoveAdvisor:
         scope = self._format_scope(volume)
         return (
             f"{text} If that cannot be changed, stop its services, copy its files into a volume of that name "
-            f"on a NODE that has none, and run: swarmctl volume use {volume['Name']} NODE{scope}"
+            f"on a NODE that has none, and run: swarmctl volume use {shlex.quote(volume['Name'])} NODE{scope}"
         )
 
     def _format_scope(self, volume: Json) -> str:

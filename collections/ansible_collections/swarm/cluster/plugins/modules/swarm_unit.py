@@ -109,6 +109,7 @@ done:
 
 import contextlib
 import os
+import shlex
 import subprocess
 import time
 from pathlib import Path
@@ -260,11 +261,11 @@ class UnitModule:
         except _client.ApiError as error:
             return "the state of the other managers is unknown: %s" % error
         if unreachable:
+            socket = f"unix://{self.agent.path}"
             return (
-                "the swarm would lose its quorum: %s cannot be reached. Start or demote them, "
+                f"the swarm would lose its quorum: {', '.join(unreachable)} cannot be reached. Start or demote them, "
                 "and run the playbook again. To demote them, which keeps their data, run on this host: "
-                "docker -H unix://%s node demote %s"
-                % (", ".join(unreachable), self.agent.path, " ".join(unreachable))
+                f"docker -H {shlex.quote(socket)} node demote {shlex.join(unreachable)}"
             )
         return ""
 

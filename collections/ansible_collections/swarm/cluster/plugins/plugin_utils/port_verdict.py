@@ -17,6 +17,7 @@ that firewall blocks another port, the rules to add include the VXLAN port.
 from __future__ import annotations
 
 import ipaddress
+import shlex
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
@@ -153,7 +154,7 @@ def _describe_unchecked(planned: Json, hosts: Json, missed: list[str]) -> str:
     if names := sorted(unchecked):
         return (
             f"The node {_shorten(names)} has no present host in the inventory. Add its host, or remove the "
-            f"node: run swarm.cluster.scale with --extra-vars cluster_remove={','.join(names)}."
+            f"node: run swarm.cluster.scale with --extra-vars cluster_remove={shlex.quote(','.join(names))}."
         )
     return ""
 

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -129,9 +130,10 @@ def describe_next_step(manager: Mapping[str, Any], directory: str, inventory: st
     login = f"{manager['ansible_user']}@{address}" if "ansible_user" in manager else address
     project = Path(directory, "swarmctl.toml")
     if not project.exists():
-        return f"Next, in a Compose project: swarmctl use {login} && swarmctl stack deploy"
+        return f"Next, in a Compose project: swarmctl use {shlex.quote(login)} && swarmctl stack deploy"
     with contextlib.suppress(OSError):
         text = project.read_text(errors="replace")
         if f'@{address}"' in text or f'"{Path(inventory or address).name}"' in text:
             return "Next: swarmctl stack deploy, or swarmctl doctor to check the swarm."
-    return f"Next: swarmctl -H ssh://{login} stack deploy (swarmctl.toml may name another swarm)"
+    quoted_url = shlex.quote(f"ssh://{login}")
+    return f"Next: swarmctl -H {quoted_url} stack deploy (swarmctl.toml may name another swarm)"

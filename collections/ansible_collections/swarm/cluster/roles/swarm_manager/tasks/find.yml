@@ -66,7 +66,7 @@
       list that node: the host is a member of another swarm, or was removed from this one. Compare `docker info` on it with
       `docker node ls` on {{ swarm_manager_seed }}. If it belongs to another swarm, give it an inventory of its own. To join this one, it
       has to leave first, which ends all its tasks and, on the last manager of a swarm, destroys that swarm
-      (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname }})
+      (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname | quote }})
   when:
     - swarm_manager_seed != ''
     - ansible_facts.cluster_host.swarm.state == 'active'

@@ -14,7 +14,7 @@ A backup stays if one of these rules keeps it:
 9. It is a recipe's last dump, or its last intact one. Later backups may have only the files of a database
    that is down, and no tag marks those.
 10. It is the largest or the newest intact one with more than ten times the latest one's size, or another
-    backup of its group is. So data that is emptied without a report, such as a small volume, can be restored.
+    backup of its group is. So data that shrinks without a report, such as a small volume, can be restored.
 
 The counts mean what restic's ``--keep-*`` options do. restic cannot apply them itself, because it
 knows only the clock of the node.

@@ -2,12 +2,12 @@
 
 The result is stored in the backup's tags, so it outlasts leaders, nodes and the swarm itself.
 
-1. A backup whose size the user has accepted has not shrunk. Neither has one of Redis or Valkey, because a
-   cache or a queue empties in ordinary use.
+1. A backup whose size the user has accepted has not shrunk.
 2. It is compared with the previous backup or, if that has shrunk, with the last one that had not.
-3. It has shrunk if it has less than a tenth of that size. Below ``SMALL``, that size varies more, so the
-   limit is a hundredth, unless the new backup is ``EMPTY``. Files that were so small may shrink to nothing,
-   as a spool does. A recipe's dump is also compared on its own, because the volume's files could hide it.
+3. It has shrunk if it has less than a tenth of that size. A recipe's dump is also compared on its own,
+   because the volume's files could hide it. Unless the new backup is ``EMPTY``, data whose size varies in
+   ordinary use is spared: a dump below ``SMALL`` may shrink to a hundredth, and files that were so small, or
+   the data of Redis or Valkey, may shrink further.
 4. The sizes of files and of a dump are not comparable, nor are those of two histories. There, only an
    ``EMPTY`` backup has shrunk. But a new history does not end a series of shrunken backups.
 5. The ``EMPTY`` output of a user's dump command needs no comparison: it is no backup, unless the user has
@@ -53,9 +53,8 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
         reference, former = last[:8], _read_size(previous)
     if REPLACEMENT in tags and size * 10 < former:
         return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
-    if any(one.get("recipe") in CACHES for one in (tags, previous)) or (
-        former < SMALL and not _is_dump(tags)
-    ):
+    is_cache = any(one.get("recipe") in CACHES for one in (tags, previous))
+    if size > EMPTY and (is_cache or (former < SMALL and not _is_dump(tags))):
         return tags
     has_shrunk = _is_far_below(size, former) and (is_comparable or size <= EMPTY)
     if has_shrunk or (is_comparable and _has_dump_shrunk(tags, earlier, reference)):

@@ -58,9 +58,11 @@ def recipe(name, dump, files=0):
         ((900, (3 * MIB, {"history": "rehearsal"}), 900), "..."),
         ([recipe("mysql", size * MIB, 900 * MIB) for size in (90, 4, 4, 50)], ".00."),
         ([recipe("mysql", 4 * MIB, size * MIB) for size in (900, 0)], ".0"),
-        ((recipe("redis", 90 * MIB), recipe("redis", 9000), (0, LIVE)), "..."),
-        ((recipe("valkey", 90 * MIB), (0, LIVE)), ".."),
-        ([(size, LIVE) for size in (8192, 0, 3 * MIB, 0)], "...2"),
+        ((recipe("redis", 90 * MIB), recipe("redis", 9000), recipe("redis", 88)), "..."),
+        ((recipe("valkey", 90 * MIB), (0, LIVE)), ".0"),
+        ([(size, LIVE) for size in (8192, 0, 3 * MIB, 0)], ".0.2"),
+        ([(size, LIVE) for size in (600_000, 0, 5, 600_000)], ".00."),
+        ([(size, LIVE) for size in (0, 0, 32, 32, 0)], "....3"),
     ],
 )
 def test_only_a_sudden_loss_of_size_is_marked(sizes, expected):
@@ -111,8 +113,8 @@ def retain(backups, companions=()):
 @pytest.mark.parametrize(
     ("sizes", "kept"),
     [
-        ([(size, LIVE) for size in (500_000, 500_000, 0, 0, 0)], [1, 3, 4]),
-        ([(size, LIVE) for size in (500_000, 400_000, 0, 0, 0)], [0, 1, 3, 4]),
+        ([(size, LIVE) for size in (500_000, 500_000, 99, 99, 99)], [1, 3, 4]),
+        ([(size, LIVE) for size in (500_000, 400_000, 99, 99, 99)], [0, 1, 3, 4]),
         ((500_000, 10_000, 10_000, 10_000), [0, 2, 3]),
         ([recipe("redis", size) for size in (90 * MIB, 88, 88, 88)], [0, 2, 3]),
         ([recipe("mysql", size, 90 * MIB) for size in (500_000, 9000, 9000, 9000)], [0, 2, 3]),
@@ -129,7 +131,7 @@ def test_larger_backup_stays_although_no_shrinking_is_reported(sizes, kept):
 
 
 def test_larger_backup_stays_with_its_group():
-    emptied = store(*[(size, LIVE) for size in (500_000, 0, 0, 0)])
+    emptied = store(*[(size, LIVE) for size in (500_000, 99, 99, 99)])
     assert retain(store(*[MIB] * 4), [emptied]) == [0, 2, 3]
 
 

@@ -284,7 +284,7 @@ def register(verbs: Any) -> None:
     verb.add_argument(
         "--force",
         action="store_true",
-        help="confirm that the unreachable owner is off, and discard anonymous caches inside this volume",
+        help="confirm that the unreachable owner is off",
     )
     replacement.add_consent(verb)
     add_repository_arguments(verb)

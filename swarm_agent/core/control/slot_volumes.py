@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import data_mounts, kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
@@ -102,9 +103,27 @@ def is_active(view: View, claim: VolumeClaim) -> bool:
 
 
 def list_ran(tasks: Iterable[Task]) -> list[Task]:
-    """Return the tasks of a slot that have run. The last one has its present data."""
-    ran = [t for t in tasks if t.ready or t.status.started_at or t.status.state == TaskState.COMPLETE]
-    return sorted(ran, key=lambda t: (t.ready, t.created_at, t.version))
+    """Return the tasks of a slot that have started a container. The last one has its present data."""
+    return sorted(filter(_has_started, tasks), key=lambda t: (t.ready, t.created_at, t.version))
+
+
+def _has_started(task: Task) -> bool:
+    status = task.status
+    is_reported = status.container is not None and status.container.has_started
+    return bool(task.ready or status.started_at or is_reported or status.state == TaskState.COMPLETE)
+
+
+def may_have_started(task: Task) -> bool:
+    """Return whether a task is assigned, and its node has not reported that it never started a container."""
+    status, container = task.status, task.status.container
+    if not task.node_id or _has_started(task):
+        return bool(task.node_id)
+    if not status.state.terminal:
+        # A node that reports an image's volumes instead of a container creates none for this task.
+        return not (container and container.image_paths and not container.container_id)
+    if status.state == TaskState.ORPHANED or status.cause == Cause.CONSTRAINT:  # the leader has ended it
+        return True
+    return container is not None and bool(container.container_id) and container.has_started is None
 
 
 def list_uninherited(service: Service, tasks: Iterable[Task]) -> set[str]:

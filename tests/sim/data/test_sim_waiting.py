@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.core.objects.causes.codes import Cause
+from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
 WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
@@ -287,3 +288,50 @@ def test_the_playbooks_report_and_await_a_replica_with_a_directory(site):
     site.project.succeed(command.replace("NODE", ({"w1", "w2"} - {host.name}).pop()))
     site.project.sleep(15)
     assert not step("check_movable").get("failed")
+
+
+def create_slow(site, check=None, **behaviour):
+    """Create a service whose first task does not run yet, and return its host."""
+    for host in site.cluster.hosts.values():
+        host.engine.registry["slow:1"] = Program(**behaviour)
+    container = {"Mounts": [VOLUME], "Healthcheck": check}
+    site.do(site.cluster.create("shop_app", 1, "slow:1", Container=container, TaskTemplate=dict(WORKERS)))
+    site.project.sleep(3)
+    (task,) = site.cluster.store.tasks.all()
+    assert not task.ready
+    return site.cluster.host_of(task.node_id)
+
+
+@pytest.mark.parametrize("step", ["pull_s", "start_s"])
+def test_an_update_does_not_take_a_replica_from_its_starting_task(site, step):
+    host = create_slow(site, **{step: 10.0})
+    assert site.constrain(f"node.hostname!={host.name}") == "paused"
+    assert site.list_hosts() == [host]
+
+
+def test_a_replica_leaves_a_node_that_reports_no_start(site):
+    host = create_slow(site, pull_s=10.0)
+    site.set_node(host, "drain")
+    site.project.sleep(10)
+    assert site.list_hosts() not in ([], [host])
+    assert site.project.list_findings() == []
+
+
+def test_a_replica_waits_for_a_lost_node_until_that_reports_no_start(site):
+    host = create_slow(site, pull_s=10.0)
+    path = f"/nodes/{host.node_id}"
+    site.cut_power(host)
+    assert site.list_hosts() == []
+    node = site.do(site.cluster.api("GET", path))
+    drained = node["Spec"] | {"Availability": "drain"}
+    site.do(site.cluster.api("POST", f"{path}/update", drained, f"version={node['Version']['Index']}"))
+    site.project.act(host.start)
+    site.project.sleep(60)
+    assert site.list_hosts() not in ([], [host])
+
+
+def test_a_replica_waits_for_a_container_that_started_but_never_became_healthy(site):
+    check = {"Test": ["CMD", "false"], "StartPeriod": 600 * 10**9}
+    host = create_slow(site, check, healthy_after_s=500)
+    site.set_node(host, "drain")
+    assert site.list_hosts() == []

@@ -414,6 +414,7 @@ class ContainerStatus(Part, frozen=True, kw_only=True):
     container_id: str = ""
     pid: int = 0
     exit_code: int = 0
+    has_started: bool | None = None  # it, or its init container; None: not reported; level 16
     image_paths: tuple[str, ...] = ()  # those of its image that the spec does not mount; level 15
     anonymous_paths: tuple[str, ...] = ()  # whose data the next task inherits; level 15
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
@@ -15,7 +15,7 @@ from swarm_agent.core.objects.labels import handover
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
-from swarm_agent.core.objects.stored.records import Node, Service, Task, TaskStatus
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task, TaskStatus
 from swarm_agent.core.objects.volumes import resolve_directories, resolve_mounts, resolve_path_mounts
 from swarm_agent.core.store import Change, View
 
@@ -228,12 +228,21 @@ def group_by_slot(tasks: Iterable[Task]) -> dict[int | str, list[Task]]:
     return slots
 
 
-def get_mounts(view: View, task: Task) -> dict[str, Mount]:
-    revision = view.revisions.get(task.revision_id)
+def get_mounts(view: View, task: Task) -> Mapping[str, Mount]:
+    """Return a task's volumes, including the kept ones, and its host paths with data, by their names."""
+    revision, service = view.revisions.get(task.revision_id), view.services.get(task.service_id)
     if revision is None:
         return {}
+    if not (
+        revision.data or (service and service.kept_paths) or defaults.container(revision.template).mounts
+    ):
+        return {}
+    key = (get_mounts, task.id, task.revision_id, task.slot)
+    return view.derive(key, lambda: _resolve_mounts(service, revision, task))
+
+
+def _resolve_mounts(service: Service | None, revision: Revision, task: Task) -> dict[str, Mount]:
     # The present labels decide, because adding a host path to the backups replaces no task.
-    service = view.services.get(task.service_id)
     labels = service.spec.labels if service else {}
     paths = resolve_path_mounts(labels, revision.template)
     paths |= resolve_directories(labels, revision.template, task)

@@ -105,8 +105,16 @@ def _resolve_present(view: View, service: Service, slot: int) -> VolumeUser:
 
 @remember
 def list_users(view: View, name: str) -> list[VolumeUser]:
-    users = (_resolve_present(view, service, slot) for service, slot in list_candidates(view, name))
+    users = (_resolve_stored(view, service.id, slot) for service, slot in list_candidates(view, name))
     return [user for user in users if name in user.mounts]
+
+
+@remember
+def _resolve_stored(view: View, service_id: str, slot: int) -> VolumeUser:
+    """Resolve a slot's mounts once for all its volumes."""
+    service = view.services.get(service_id)
+    assert service is not None
+    return _resolve_present(view, service, slot)
 
 
 @remember

@@ -68,6 +68,7 @@ _MIN_NANO_CPUS = 1_000_000
 _MILLISECOND = 1_000_000
 _LONGEST = (1 << 63) - 1  # nanoseconds
 _HOUR = 3600 * defaults.SECOND
+MAX_MOUNTS = 500  # of a container: the leader keeps a record of each volume of each replica
 MAX_PORTS = 12_500  # of a service: an update writes four copies of the list into one entry of the log
 _DRIVERS = ("overlay", "")
 PREDEFINED_NETWORKS = ("host", "bridge", "none")  # exist on every engine; a service may use them
@@ -313,6 +314,8 @@ def container(spec: ContainerSpec) -> None:
         raise InvalidSpec("ContainerSpec: image reference must be provided", f"{path}.Image")
     if parse_image(spec.image) is None and not is_image_id(spec.image):
         raise InvalidSpec(f'ContainerSpec: "{spec.image}" is not a valid repository/tag', f"{path}.Image")
+    if len(spec.mounts or ()) > MAX_MOUNTS:
+        raise InvalidSpec(f"ContainerSpec: a service can have at most {MAX_MOUNTS} mounts", f"{path}.Mounts")
     targets: set[str] = set()
     for i, mount in enumerate(spec.mounts or ()):
         if mount.type and mount.type not in MOUNT_TYPES:

@@ -113,3 +113,8 @@ def test_short_heartbeats() -> None:
     validate.cluster(spec)
     assert without_effect.in_cluster(spec) == ["nodes send a heartbeat every second, not every 0.5 s"]
     assert without_effect.in_cluster(ClusterSpec()) == []
+
+
+def test_number_of_mounts_is_limited():
+    mounts = [{"Type": "volume", "Target": f"/d{number}"} for number in range(501)]
+    assert refusal({"Mounts": mounts}).path == "TaskTemplate.ContainerSpec.Mounts"

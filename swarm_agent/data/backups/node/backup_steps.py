@@ -34,6 +34,7 @@ from swarm_agent.data.backups.node.dumps import scratch
 from swarm_agent.data.backups.node.dumps.docker_cli import DockerFailed, run_docker
 from swarm_agent.data.backups.node.dumps.loader import DumpLoader
 from swarm_agent.data.backups.node.live import confirmation, databases
+from swarm_agent.data.backups.node.live.scan import has_content
 from swarm_agent.data.backups.node.live.source import (
     LAST_ATTEMPT,
     OpenedView,
@@ -52,7 +53,7 @@ from swarm_agent.data.backups.repository.restic import (
     WrongPassword,
     list_earlier,
 )
-from swarm_agent.data.backups.repository.shrinking import DUMP_SIZE, EMPTY, is_tiny_accepted
+from swarm_agent.data.backups.repository.shrinking import DUMP_SIZE, EMPTY, build_size_tags, is_tiny_accepted
 from swarm_agent.data.backups.repository.stored_credentials import (
     parse_literally,
     parse_password,
@@ -239,7 +240,7 @@ class _Runner:
                 **host_names.build_tags(self._step.host_names),
                 "group": self._step.operation_id,
                 "consistency": self._policy.consistency,
-                "size": str(size),
+                **build_size_tags(size),
                 **method,
             }
             if self._step.started_at:
@@ -287,7 +288,8 @@ class _Runner:
     async def _open_files(self, root: Path) -> AsyncIterator[_Source]:
         """Open files that do not change."""
         if not self._policy.exclude:
-            yield _Source(root, await files.measure(root), {})
+            size = await files.measure(root)
+            yield _Source(root, size if await asyncio.to_thread(has_content, root) else 0, {})
             return
         async with self._open_view(root, (), None) as view:
             yield _Source(view.tree, view.size, {})

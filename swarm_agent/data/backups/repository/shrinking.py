@@ -14,6 +14,8 @@ The result is stored in the backup's tags, so it outlasts leaders, nodes and the
    accepted a tiny dump, and all dumps since have stayed ``TINY``.
 6. The first backup of data that has replaced other data, as after an empty start, has shrunk if it has less
    than a tenth of the previous size, whatever that is. Otherwise a restore would silently prefer it.
+7. Files without content have the size 0. Releases before 0.14 counted their directories, so such a backup
+   has not shrunk from one of theirs with at most ``DIRECTORIES`` bytes.
 
 These rules report a backup, so they spare data that shrinks in ordinary use. ``list_much_larger`` spares
 none, because it only makes retention keep a few more backups.
@@ -29,12 +31,18 @@ SHRUNK_FROM = "shrunk-from"  # the short id and the size of the last backup that
 REPLACEMENT = "replacement"
 STILL_TINY = "tiny-accepted"  # passes the acceptance of a tiny dump on to the next one
 DUMP_SIZE = "dump-size"  # of a recipe's dump, which ``size`` includes
+HAS_CONTENT = "has-content"
 CACHES = ("redis", "valkey")
 SMALL = 1024 * 1024
+DIRECTORIES = 64 * 1024
 EMPTY = 64  # bytes; gzip, bzip2, xz and zstd write at most 32 for no input
 TINY = 10 * EMPTY
 
 Tags = Mapping[str, str]
+
+
+def build_size_tags(size: int) -> Tags:
+    return {"size": str(size)} | ({HAS_CONTENT: "true"} if size else {})
 
 
 def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
@@ -51,6 +59,8 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     is_comparable = _is_dump(previous) == _is_dump(tags) and bool(history or reference)
     if not reference:
         reference, former = last[:8], _read_size(previous)
+        if not (size or HAS_CONTENT in previous or _is_dump(previous)) and former <= DIRECTORIES:
+            return tags
     if REPLACEMENT in tags and size * 10 < former:
         return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
     is_cache = any(one.get("recipe") in CACHES for one in (tags, previous))

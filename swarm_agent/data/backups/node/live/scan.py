@@ -19,6 +19,7 @@ import os
 import stat
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.core.objects.databases import catalogue
@@ -59,6 +60,7 @@ class TreeSummary:
     __slots__ = (
         "changed_at",
         "digest",
+        "has_content",
         "is_linked",
         "is_mapped",
         "is_open",
@@ -73,6 +75,7 @@ class TreeSummary:
         self.weight = self.size + _ENTRY_WEIGHT
         self.changed_at = status.st_ctime_ns
         self.digest = hash((status.st_ino, status.st_ctime_ns))  # any change alters it, except by a mapping
+        self.has_content = _is_content(status)
         self.is_linked = stat.S_ISREG(status.st_mode) and status.st_nlink > 1
         self.is_open = self.is_mapped = False
         self.open_size = 0  # of the files that are either
@@ -84,6 +87,7 @@ class TreeSummary:
         self.weight += other.weight
         self.digest += other.digest
         self.changed_at = max(self.changed_at, other.changed_at)
+        self.has_content |= other.has_content
         self.is_linked |= other.is_linked
         self.is_open |= other.is_open
         self.is_mapped |= other.is_mapped
@@ -181,6 +185,23 @@ class VolumeScanner:
         is_settled = not (is_recent or tree.is_open or tree.is_mapped or tree.is_linked)
         if path and is_settled and tree.weight >= SMALLEST_PART:
             tree.parts = [SettledPart(tree.weight, path, status.st_ino, tree.digest, tree.size)]
+
+
+def has_content(root: Path) -> bool:
+    """Return whether a tree that does not change has a file with at least one byte."""
+    pending = [(str(root), root.stat())]
+    while pending:
+        path, status = pending.pop()
+        if _is_content(status):
+            return True
+        if stat.S_ISDIR(status.st_mode):
+            with os.scandir(path) as entries:
+                pending += ((entry.path, entry.stat(follow_symlinks=False)) for entry in entries)
+    return False
+
+
+def _is_content(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode) and status.st_size > 0
 
 
 def read_sqlite_file(root: str, path: str) -> ScannedFile | None:

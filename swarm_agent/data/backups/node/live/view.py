@@ -55,7 +55,7 @@ class ViewSettings(NamedTuple):
 
 
 class VolumeSurvey(NamedTuple):
-    size: int  # the bytes that the backup's files occupy
+    size: int  # the bytes that the backup's files occupy; 0 if none has content
     needs_instant: bool
     copy_size: int  # without the settled parts
     store_count: int
@@ -162,7 +162,8 @@ def prepare(folder: ViewFolder) -> VolumeSurvey:
     else:
         _copy_databases(folder)
     copy_size = tree.size - sum(one.size for one in tree.parts)
-    return survey._replace(size=tree.size, copy_size=copy_size, open_size=tree.open_size)
+    size = tree.size if tree.has_content else 0
+    return survey._replace(size=size, copy_size=copy_size, open_size=tree.open_size)
 
 
 def _copy_databases(folder: ViewFolder) -> None:

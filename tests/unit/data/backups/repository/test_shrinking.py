@@ -17,6 +17,7 @@ from tests.lib import local_backups
 MIB = 1024 * 1024
 POLICY = BackupPolicy(repository="/r", secret="s", keep=(("last", 2),), schedule="@daily")
 LIVE = {"consistency": "live"}
+OF_0_13 = {"consistency": "stop"}
 REPLACED = {"history": "empty", shrinking.REPLACEMENT: "true"}
 release = local_backups.release
 
@@ -26,7 +27,8 @@ def store(*sizes):
     backups = []
     for day, entry in enumerate(sizes):
         size, more = entry if isinstance(entry, tuple) else (entry, {})
-        tags = {"swarm": "s", "history": "h", "consistency": "dump", "group": str(day), "size": str(size)}
+        tags = {"swarm": "s", "history": "h", "consistency": "dump", "group": str(day)}
+        tags |= {"size": str(size)} if more is OF_0_13 else shrinking.build_size_tags(size)
         tags = shrinking.mark_shrunk(tags | more, {one.id: one.tags for one in backups})
         backups.append(ResticSnapshot(f"{day:08x}", day * DAY, tags))
     return backups
@@ -62,6 +64,8 @@ def recipe(name, dump, files=0):
         ((recipe("valkey", 90 * MIB), (0, LIVE)), ".0"),
         ([(size, LIVE) for size in (8192, 0, 3 * MIB, 0)], ".0.2"),
         ([(size, LIVE) for size in (600_000, 0, 5, 600_000)], ".00."),
+        (((4096, OF_0_13), (0, LIVE)), ".."),
+        (((600_000, OF_0_13), (0, LIVE)), ".0"),
         ([(size, LIVE) for size in (0, 0, 32, 32, 0)], "....3"),
     ],
 )
@@ -142,6 +146,20 @@ def test_group_with_a_shrunken_backup_is_restored_only_by_id():
     with pytest.raises(AmbiguousBackup, match="volume restore db --backup 00000000"):
         match_backups("files", "latest", listings, owner)
     assert match_backups("files", "00000001", listings, owner)["db"] == "00000001"
+
+
+@pytest.mark.part("restic")
+@pytest.mark.parametrize("exclude", [(), ("*.log",)])
+def test_small_folder_that_is_emptied_is_reported(tmp_path, release, exclude):
+    node = local_backups.LocalNode(tmp_path)
+    node.policy = replace(node.policy, exclude=exclude)
+    (node.data / "rows").write_text("a key")
+    good = node.back_up()
+    (node.data / "rows").unlink()
+    (node.data / "folder").mkdir()
+    (node.data / "folder/app.log").write_text("excluded" if exclude else "")
+    (emptied,) = node.run("backup").backups
+    assert (emptied.size, emptied.shrunk_from) == (0, good)
 
 
 @pytest.mark.part("restic")

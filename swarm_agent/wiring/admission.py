@@ -34,7 +34,6 @@ ADMISSION = Admission(
         Rule(Service, volume_admission.check_service),
         Rule(changes.DeclaredService, server_admission.check_service),
         Rule(Node, http_admission.check_node, is_early=True),
-        Rule(Node, proxy_needs.check_node),
         Rule(Node, catalog.check_demotion),
         Rule(changes.NodeRemoval, volume_admission.check_node_removal),
         Rule(Config, takeover_guard.check_journal_kept),

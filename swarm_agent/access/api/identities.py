@@ -14,7 +14,6 @@ from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.api.write_keys import KEY_HEADER
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import (
     ConfirmKey,
     IssueCertificate,
@@ -23,7 +22,6 @@ from swarm_agent.core.objects.commands import (
     SetIdentity,
     WithdrawIdentity,
 )
-from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.identity_records import Identity, IdentityRole
 
@@ -122,33 +120,24 @@ async def list_(backend: Reader, request: Request) -> Response:
     return json_response([_describe(row, backend.now()) for row in sorted(rows, key=lambda row: row.id)])
 
 
-async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdentity:
+async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdentity:  # noqa: ARG001
     given = await _read(request, wanted, IdentityRequest)
     ssh_keys = None if given.ssh_keys is None else tuple(map(keys.parse_ssh_key, given.ssh_keys))
     expires = 0 if given.expires is None else _parse_expiry(given.expires)
     if given.owner is not None:
-        _check_owner(backend, given.owner)
-    if given.services or given.privileged_services:
-        _require_level_15(backend, "an identity with services")
+        changes.check_owner(given.owner)
     owner, privileged = given.owner or "", given.privileged_services
     return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys, owner, given.services, privileged)
 
 
-async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> WithdrawIdentity:
+async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> WithdrawIdentity:  # noqa: ARG001
     owner = (await _read(request, wanted, WithdrawRequest)).owner
-    _check_owner(backend, owner)
+    changes.check_owner(owner)
     return WithdrawIdentity(wanted, owner)
 
 
-async def parse_confirm(backend: Reader, request: Request, wanted: str) -> ConfirmKey:
+async def parse_confirm(backend: Reader, request: Request, wanted: str) -> ConfirmKey:  # noqa: ARG001
     fingerprint = (await _read(request, wanted, ConfirmRequest)).key
-    # A recovery leaves keys unconfirmed at any level, and confirming stores nothing new. Only a leader
-    # of the previous release would not know the command.
-    managers = (
-        n for n in backend.store.nodes.all() if n.role == "manager" and n.status.state == NodeState.READY
-    )
-    if len({node.description.agent_version for node in managers}) > 1:
-        _require_level_15(backend, "confirming a key while the managers' versions differ")
     return ConfirmKey(wanted, fingerprint)
 
 
@@ -216,16 +205,6 @@ def _parse_expiry(text: str) -> int:
             "write it like 2030-06-30 or 2030-06-30T12:00:00Z",
         )
     return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()) * 10**9
-
-
-def _check_owner(backend: Reader, owner: str) -> None:
-    changes.check_owner(owner)
-    _require_level_15(backend, "an owner of identities")
-
-
-def _require_level_15(backend: Reader, what: str) -> None:
-    if not features.is_upgraded(backend.store.feature_level):
-        raise HttpError(501, f"{what} needs feature level 15: {features.ADVICE}")
 
 
 async def _read(request: Request, name: str, into: type[T]) -> T:

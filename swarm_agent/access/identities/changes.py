@@ -25,7 +25,6 @@ from msgspec.structs import replace
 
 from swarm_agent.access.identities.authentication import describe_suspension, format_time, get_trust
 from swarm_agent.access.policy.releases import list_identity_warnings
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import SetIdentity
 from swarm_agent.core.objects.errors import AlreadyExists, NotFound, UserError
 from swarm_agent.core.objects.stored.identity_records import (
@@ -96,7 +95,7 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
         ]
         wanted = {key.fingerprint: key for key in command.ssh_keys if key.fingerprint not in trust.revoked}
         former_holders = _release_keys(view, new.id, wanted.keys(), command.owner)
-        new = _set_ssh_keys(view, new, wanted, command.owner, now)
+        new = _set_ssh_keys(new, wanted, command.owner, now)
     if new.suspended:
         warnings.append(describe_suspension(f"identity {new.id}"))
     if new.expires <= now:
@@ -259,16 +258,11 @@ def _withdraw_key(key: IdentityKey, owner: str) -> IdentityKey:
     return replace(key, owners=owners, state=key.state if owners else "suspended")
 
 
-def _set_ssh_keys(
-    view: View, identity: Identity, wanted: Mapping[str, IdentityKey], owner: str, now: int
-) -> Identity:
+def _set_ssh_keys(identity: Identity, wanted: Mapping[str, IdentityKey], owner: str, now: int) -> Identity:
     """Activate the wanted keys. The other SSH keys are withdrawn by an owner, and otherwise removed."""
-    marks_hand = view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
     known = {key.fingerprint for key in identity.all_keys}
     added = [
-        replace(key, added_at=now, by_hand=marks_hand)
-        for key in wanted.values()
-        if key.fingerprint not in known
+        replace(key, added_at=now, by_hand=True) for key in wanted.values() if key.fingerprint not in known
     ]
     keys = []
     for key in (*identity.all_keys, *added):

@@ -15,9 +15,8 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.http.server import HttpError, Request, Response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.errors import SwarmError, Unimplemented
+from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.stored.receipt_records import WriteKey, WriteReceipt
 from swarm_agent.core.store import Store, receipts
 
@@ -28,17 +27,16 @@ _KEY: Final = re.compile(r"([0-9]{1,18})\.[A-Za-z0-9_-]{16,64}")
 
 
 def list_index_header(store: Store) -> tuple[tuple[str, str], ...]:
-    """Return the header that invites keys, unless a leader may not know them."""
-    return ((INDEX_HEADER, str(store.index)),) if features.is_upgraded(store.feature_level) else ()
+    """Return the header that invites keys."""
+    return ((INDEX_HEADER, str(store.index)),)
 
 
 def make_key(backend: Reader) -> str:
-    """Return a new key; "" while the swarm's upgrade is incomplete."""
     store = get_unscoped(backend).store
-    return f"{store.index}.{backend.new_id()}" if features.is_upgraded(store.feature_level) else ""
+    return f"{store.index}.{backend.new_id()}"
 
 
-async def read_key(backend: Reader, request: Request, text: str) -> WriteKey | None:
+async def read_key(request: Request, text: str) -> WriteKey | None:
     """Bind a key to its request and identity. Returns None for "". Raises SwarmError."""
     if not text:
         return None
@@ -48,11 +46,6 @@ async def read_key(backend: Reader, request: Request, text: str) -> WriteKey | N
             f"{KEY_HEADER} must be the value of the response header {INDEX_HEADER}, a dot, and 16 to 64 "
             "random letters or digits",
         )
-    store = get_unscoped(backend).store
-    if not features.is_upgraded(store.feature_level):
-        await backend.read_barrier()  # another manager may have seen the level rise
-        if not features.is_upgraded(store.feature_level):
-            raise Unimplemented(f"{KEY_HEADER} needs feature level {features.CURRENT}: {features.ADVICE}")
     head = (text, request.method, request.target, request.header("X-Registry-Auth"))
     digest = await request.parse_body(lambda body: _hash((*head, body)))
     identity = "" if request.credential is None else request.credential.name
@@ -69,7 +62,7 @@ async def recall(backend: Reader, request: Request, text: str) -> Response | Non
     A handler that checks the state before it asks the leader calls this when that check fails, because the
     request's own first attempt may be the cause.
     """
-    key = await read_key(backend, request, text)
+    key = await read_key(request, text)
     return None if key is None else find_result(get_unscoped(backend).store, key)
 
 

@@ -24,7 +24,6 @@ from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.core.dispatcher.node_session import NodeSession
 from swarm_agent.core.dispatcher.node_status import (
-    lacks_new_fields,
     mark_left,
     with_description,
     with_pause,
@@ -232,8 +231,6 @@ class Dispatcher:
                 session.slowness = message.slowness
             if not session.leaving:
                 self._beat(session, session.period_s)
-            if lacks_new_fields(self._store, node_id, session.description):
-                await self.change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
             match message:
                 case Beat(number, answer):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import msgspec
 
 from swarm_agent.core.dispatcher import claims
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.core.objects.enums import NodeState
@@ -16,16 +13,6 @@ from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.records import Node, NodeDescription
 from swarm_agent.core.store import Store
-
-# The fields of a description that the previous release lacks, with their defaults.
-_NEW_FIELDS: dict[str, Any] = {
-    "network_mounts": {},
-    "empty_volumes": (),
-    "anonymous_volumes": (),
-    "compose_replicas": (),
-    "firewall": None,
-    "tunnel_peers": (),
-}
 
 
 def with_state(node: Node, state: NodeState, message: str, code: str = "") -> Node:
@@ -62,22 +49,12 @@ def with_release(level: int, version: str, node: Node) -> Node:
 
 
 def with_description(store: Store, description: NodeDescription, node: Node) -> Node:
-    """Take over what a node reports, as far as the limits and the feature level allow."""
+    """Take over what a node reports, as far as the limits allow."""
     taken = claims.description(description, node, store.nodes.all())
-    if not features.is_upgraded(store.feature_level):
-        taken = msgspec.structs.replace(taken, **_NEW_FIELDS)
     described = msgspec.structs.replace(node, description=taken)
     reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]
     kept = [one for one in node.conditions if conditions.get_effect(one).by_leader]
     return _with_conditions(described, [*reported, *kept], node.conditions)
-
-
-def lacks_new_fields(store: Store, node_id: str, reported: NodeDescription) -> bool:
-    """Whether the node reported something before the upgrade was complete that can be stored now."""
-    node = store.nodes.get(node_id)
-    if node is None or not features.is_upgraded(store.feature_level):
-        return False
-    return any(getattr(reported, field) and not getattr(node.description, field) for field in _NEW_FIELDS)
 
 
 def with_condition(type_: str, message: str, node: Node) -> Node:

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from swarm_agent.core.dispatcher.assignments import holds_addresses, may_be_placed
 from swarm_agent.core.dispatcher.compose_names import read_rules
 from swarm_agent.core.dispatcher.published_ports import published
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.ports import map_addresses
@@ -92,7 +91,6 @@ def select_of_node(node: Node) -> tuple[object, ...]:
         kept_,
         node.spec.availability == "drain",
         select_template_inputs(node),
-        features.is_upgraded(node.feature_level),  # whether its starting tasks have to report a process
         about.subnets,
     )
 

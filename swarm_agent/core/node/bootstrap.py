@@ -16,7 +16,6 @@ from swarm_agent.core.ca.root import given_root, make_root, without_root
 from swarm_agent.core.ca.tokens import new_tokens
 from swarm_agent.core.ca.unlock import new_unlock_key
 from swarm_agent.core.node.membership import MembershipRecord
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults
@@ -90,7 +89,7 @@ def bootstrap(
         subnet_size=request.subnet_size or 24,
         underlay=underlay,
         feature_level=level,
-        encrypted=features.is_upgraded(level) and not encryption.is_opted_out(spec),
+        encrypted=not encryption.is_opted_out(spec),
     )
     node, membership = _stands(
         cluster, place, node_id, cert, ends, availability=request.availability or "active"

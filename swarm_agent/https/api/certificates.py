@@ -8,7 +8,6 @@ import msgspec
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
@@ -69,7 +68,7 @@ async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG00
     return json_response(certificate_views.describe_certificates(backend.store, backend.now()))
 
 
-async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
+async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:  # noqa: ARG001
     body = parse_json(await request.body())
     try:
         given = msgspec.convert(body, AcmeRequest)
@@ -86,8 +85,6 @@ async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
         return ConfigureAcme(None)
     wanted = settings.normalize(wanted)
     if given.dns_provider or given.dns_secret or given.dns_names or given.dns_resolvers:
-        if not features.is_upgraded(backend.store.feature_level):
-            raise HttpError(501, f"a DNS provider needs feature level 15: {features.ADVICE}")
         provider = DnsProvider(
             name=given.dns_provider, secret=given.dns_secret, resolvers=given.dns_resolvers
         )

@@ -17,21 +17,15 @@ from swarm_agent.core.api.views import host_name
 from swarm_agent.core.control.orchestrator import abandonment, dependencies, jobs
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import AbandonRun
-from swarm_agent.core.objects.errors import InvalidSpec, Unimplemented
+from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import Group, Put, Store, View
 from swarm_agent.stacks.api.stack_views import AbandonedView, StartedTaskView
 
 
-async def parse_abandon(backend: Reader, request: Request, wanted: str) -> AbandonRun:
+async def parse_abandon(backend: Reader, request: Request, wanted: str) -> AbandonRun:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/abandon``. With ``run``, only the run with that number."""
-    if not features.is_upgraded(level := backend.store.feature_level):
-        raise Unimplemented(
-            f"abandoning a run needs feature level {features.CURRENT}, and this swarm is at level {level}: "
-            f"{features.ADVICE}"
-        )
     run = request.query.get("run")
     if run is not None and not re.fullmatch(r"[0-9]{1,9}", run):
         raise HttpError(400, "the parameter run must be a run number")

@@ -22,7 +22,7 @@ from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.errors import (
     AlreadyExists,
@@ -463,15 +463,8 @@ class StackDraft:
         """Store with the deployed services whether the files await them, as a held one may not do yet."""
         for service in list_services(self.view, self._name):
             name = (service.spec.name or "").lower()
-            if name not in wanted or service.awaited == (name in awaited):
-                continue
-            if history.is_upgraded(self.view):
+            if name in wanted and service.awaited != (name in awaited):
                 self.view.put(msgspec.structs.replace(service, awaited=name in awaited))
-            elif self._only and service.job is None and not dependencies.is_awaited(self.view, service):
-                raise FailedPrecondition(
-                    f"only a service that is held back awaits {service.spec.name}, and the swarm needs "
-                    f"feature level {features.CURRENT} to remember that: deploy both together"
-                )
 
     def _repeats_failure(self, service: Service, awaited: Container[str]) -> bool:
         """Return whether a failed one-time service runs again: others await it, or a rollback has left it."""

@@ -18,7 +18,7 @@ from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
-from swarm_agent.core.objects import features, limits
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.core.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.core.objects.json_types import Json
@@ -127,15 +127,15 @@ async def _parse_body(request: Request, parse: Callable[[bytes], T]) -> T:
 
 
 # --- changes -------------------------------------------------------------------------------------------------------------
-async def parse_plan(backend: Reader, request: Request, wanted: str) -> ApplyStack:
-    return msgspec.structs.replace(await _parse(backend, request, wanted), dry_run=True)
+async def parse_plan(backend: Reader, request: Request, wanted: str) -> ApplyStack:  # noqa: ARG001
+    return msgspec.structs.replace(await _parse(request, wanted), dry_run=True)
 
 
-async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyStack:
-    return await _parse(backend, request, wanted)
+async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyStack:  # noqa: ARG001
+    return await _parse(request, wanted)
 
 
-async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
+async def _parse(request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them.
 
     ``Remove`` names services of the stack that go even without ``Prune``. With ``Retry``, unchanged services
@@ -145,10 +145,7 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     With ``KeepLiveFiles``, the request is refused if it may replace a file that a service has changed.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
-    command = msgspec.structs.replace(command, replaces=list_replaced(request))
-    if not features.is_upgraded(backend.store.feature_level):
-        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, inputs=None))
-    return command
+    return msgspec.structs.replace(command, replaces=list_replaced(request))
 
 
 def _decode(body: bytes, name: str) -> ApplyStack:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.revisions import canonical, revision_of, same_but_placement
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
@@ -64,12 +63,8 @@ def _capture(view: View, service: Service) -> DeployedService:
         contents=revision.contents if revision is not None else (),
         tracked=service.tracked,
         registry_auth=service.registry_auth,
-        awaited=dependencies.is_awaited(view, service) if is_upgraded(view) else None,
+        awaited=dependencies.is_awaited(view, service),
     )
-
-
-def is_upgraded(view: View) -> bool:
-    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
 def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:

@@ -157,9 +157,8 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
             verdict = explain_unfinished(view, service, result.since, new.at)
             if verdict.failure:
                 closed[name] = record_failure(result, verdict, new.at)
-    if history.is_upgraded(view):
-        kept = {name: service for name, service in present.items() if name in new.services}
-        new = replace(new, released=tuple(list_released(view, new, kept)))
+    kept = {name: service for name, service in present.items() if name in new.services}
+    new = replace(new, released=tuple(list_released(view, new, kept)))
     return _store(stack, closed), _assign(new, opened)
 
 

@@ -4,17 +4,18 @@ import asyncio
 
 import pytest
 
-from swarm_agent.core.objects import features
+from devtools.released import LAST_0_12
 from swarm_agent.core.objects.labels.options import ENCRYPTED
 from swarm_agent.core.objects.spec.specs import RecoverOptions
+from tests.lib.released_state import load_fixture
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 
 OPT_OUT = {ENCRYPTED: "false"}
 
 
-def play(story):
-    with simulation(1) as sim:
+def play(story, seed=1):
+    with simulation(seed) as sim:
         sim.run(story(sim.cluster))
 
 
@@ -31,13 +32,6 @@ async def set_labels(c, labels):
     await c.api(
         "POST", f"/swarm/update?version={swarm['Version']['Index']}", swarm["Spec"] | {"Labels": labels}
     )
-    await asyncio.sleep(15)
-
-
-async def restart(host, level=None):
-    await host.stop()
-    host.feature_level = level
-    host.start()
     await asyncio.sleep(15)
 
 
@@ -91,18 +85,15 @@ def test_host_without_wireguard_creates_a_swarm_only_with_the_opt_out():
     play(story)
 
 
-def test_upgraded_swarm_switches_once_every_node_is_reached_and_keeps_its_tasks():
+def test_pending_swarm_switches_once_every_node_is_reached_and_keeps_its_tasks():
     async def story(c):
-        c.feature_level = features.PREVIOUS
         await c.start(1, 2)
+        await set_labels(c, OPT_OUT)
         await c.create("web", 3, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
         await c.until_running("web", 3)
         before = list_containers(c)
         c["w1"].network.unreached = {c["w2"].addr}
-        for name in ("m1", "w1"):
-            await restart(c[name])
-        await assert_waits(c, "waiting for the upgrade of w2")
-        await restart(c["w2"])
+        await set_labels(c, {})
         await assert_waits(c, "w1 has no WireGuard handshake with w2. Allow UDP 7947")
         c["w1"].network.unreached = set()
         await asyncio.sleep(15)
@@ -127,20 +118,16 @@ def test_node_that_is_down_holds_the_switch():
 
 def test_restore_of_an_earlier_release_encrypts_without_its_former_nodes():
     async def story(c):
-        c.feature_level = features.PREVIOUS
-        await c.start(1, 1)
-        key = bytes(32)
-        archive = b"".join(await c["m1"].process.run(c["m1"].daemon.host.backup(key)))
-        for host in c.hosts.values():
-            await host.power_cut()
-        c.feature_level = None
+        fixture = load_fixture(LAST_0_12)
+        archive, key = fixture["backup"], fixture["backup_key"]
+        await asyncio.sleep(fixture["time"])
         new = c.add_host("new")
         await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, key))
         await asyncio.sleep(5)
         assert await new.api("GET", "/swarm-agent/encryption") == {"State": "on", "Reason": ""}
-        assert (new.network.plan.node.encrypted, len(await new.api("GET", "/nodes"))) == (True, 3)
+        assert (new.network.plan.node.encrypted, len(await new.api("GET", "/nodes"))) == (True, 6)
 
-    play(story)
+    play(story, seed=2)  # the recording's would generate the same ids again
 
 
 def test_node_that_loses_wireguard_keeps_its_tasks_and_sends_no_plain_text():

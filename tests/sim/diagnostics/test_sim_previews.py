@@ -13,7 +13,6 @@ import msgspec
 import pytest
 
 from swarm_agent.cli.dashboard import DO, PAGES
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.diagnostics.api import what_if
 from swarm_agent.diagnostics.api.dashboard.dashboard_actions import ACTIONS
@@ -252,17 +251,6 @@ def test_rollback_shows_what_it_returns_to(shop):
         assert f"image: {change}" in page.text.replace('"', "")
         confirm(shop, page.form)
         shop.sleep(60)
-
-
-@long
-def test_previous_level_has_refusals_without_steps(tmp_path):
-    with open_shop(tmp_path, level=features.PREVIOUS) as shop:
-        page = preview(shop, do="scale", service="shop_web", replicas=3)
-        assert (page.list_steps(), "upgrade" in page.headline) == ([], True)
-        assert preview(shop, do="scale", service="shop_agent", replicas=3).status == 400
-        assert confirm(shop, page.form).status == 303
-        shop.sleep(10)
-        assert len(shop.list_containers("web")) == 3
 
 
 @long

@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from swarm_agent.core.objects import features
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
@@ -33,24 +32,12 @@ def test_migration_that_only_a_held_service_awaits_is_awaited(project, exit_code
     assert (project.list_containers("migrate"), project.starts.count("shop_migrate")) == ([], 1)
 
 
-def test_such_a_migration_is_refused_until_the_upgrade_is_complete(tmp_path):
-    with open_project(tmp_path, level=features.PREVIOUS) as project:
+def test_rollback_does_not_create_a_pruned_migration_again(tmp_path):
+    with open_project(tmp_path) as project:
         offer_migration(project, runs_s=1)
         project.up({"web": WEB})
         project.write({"web": AWAITING, "migrate": MIGRATION})
-        output = project.run(f"{DEPLOY} --only migrate")
-        assert (output.code, project.starts) == (2, ["shop_web"])
-        assert "feature level 15" in output.err
-        project.succeed(f"{DEPLOY} --only web")
-
-
-@pytest.mark.parametrize(("level", "only"), [(features.CURRENT, "migrate"), (features.PREVIOUS, "web")])
-def test_rollback_does_not_create_a_pruned_migration_again(tmp_path, level, only):
-    with open_project(tmp_path, level=level) as project:
-        offer_migration(project, runs_s=1)
-        project.up({"web": WEB})
-        project.write({"web": AWAITING, "migrate": MIGRATION})
-        project.succeed(f"{DEPLOY} --only {only}")
+        project.succeed(f"{DEPLOY} --only migrate")
         project.write({"web": {"image": "web:1", "environment": {"A": "1"}}})
         project.succeed(f"{DEPLOY} --prune")
         project.succeed("stack rollback shop --to 2")

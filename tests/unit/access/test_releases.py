@@ -258,9 +258,6 @@ def test_declaration(tmp_path):
         await bed.admin(path, {"Role": "viewer", "Services": ["web"]})
         assert "A=***" in str(await bed.clients.get("ci", "/services/web"))
         assert "needs the role deployer" in await bed.update(bed.ci, build("team/web:2", Env=["A=b"]))
-        backend = bed.home.backend
-        backend.put(replace(backend.store.cluster, feature_level=14))
-        assert "feature level 15" in (await bed.home.refusal("POST", path, {"Services": ["db"]}))[1]
 
     with_bed(tmp_path, story)
 

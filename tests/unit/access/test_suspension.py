@@ -9,11 +9,7 @@ from swarm_agent.access.identities.authentication import AccessRefused, authenti
 from swarm_agent.access.identities.keys import parse_ssh_key
 from swarm_agent.cli.identities import print_unconfirmed
 from swarm_agent.core.ca.ca import make_request
-from swarm_agent.core.objects import features
-from swarm_agent.core.objects.enums import NodeState
-from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity, IdentityKey
-from swarm_agent.core.objects.stored.records import Node, NodeDescription, NodeStatus
 from tests.lib.ansible_modules import run_module
 from tests.unit.access.test_identities import PATH, VIEWER, make_ssh_key, swarmctl
 from tests.unit.core.api.backend_double import play, replace
@@ -38,9 +34,6 @@ class Swarm:
     def add_certificate(self, name):
         row = self.rows.get(name)
         self.home.backend.put(row.with_keys((*row.all_keys, IdentityKey(fingerprint=CERTIFICATE))))
-
-    def set_level(self, level):
-        self.home.backend.put(replace(self.home.backend.store.cluster, feature_level=level))
 
     def find_refusal(self, name, key):
         backend = self.home.backend
@@ -157,16 +150,11 @@ def test_suspended_keys_make_room_and_invalid_entries_delay_no_suspension(run):
 def test_identities_from_before_level_15_are_adopted(run):
     async def story(swarm):
         kept, early, late = (make_ssh_key() for _ in range(3))
-        swarm.set_level(features.PREVIOUS)
         await swarm.declare(ann=entry(kept, early, late), bob=entry())
-        (warning,) = (await swarm.declare(ann=entry(kept, late)))["warnings"]
-        assert "keep their access: bob, because a suspension needs feature level 15" in warning
-        row = swarm.rows.get("ann")
-        assert not any((row.owners, row.inactive_keys, *(key.by_hand or key.owners for key in row.keys)))
-        for path, body in (("", {"Owner": "a"}), ("/withdraw", {"Owner": "a"})):
-            assert (await swarm.home.refusal("POST", f"{PATH}/ann{path}", body))[0] == 501
+        for row in list(swarm.rows.all()):
+            keys = tuple(replace(key, owners=(), by_hand=False) for key in row.keys)
+            swarm.home.backend.put(replace(row, owners=(), keys=keys))
 
-        swarm.set_level(features.CURRENT)
         assert "keep their access: bob." in (await swarm.declare(ann=entry(kept)))["warnings"][0]
         assert swarm.accepts("ann", kept, early, late) == [True, False, False]
         await swarm.declare()
@@ -207,15 +195,9 @@ def test_each_key_is_confirmed_separately(run, by_module, capsys):
     run(story)
 
 
-def test_key_is_confirmed_at_a_pinned_level_unless_the_leader_may_be_older(run):
-    def put_manager(swarm, version):
-        about, status = NodeDescription(agent_version=version), NodeStatus(state=NodeState.READY)
-        swarm.home.backend.put(
-            Node(id=version, spec=NodeSpec(), role="manager", description=about, status=status)
-        )
+def test_advised_command_confirms_a_key(run):
 
     async def story(swarm):
-        swarm.set_level(features.PREVIOUS)
         await swarm.declare(ann=entry())
         swarm.add_certificate("ann")
         before = swarm.rows.get("ann")
@@ -224,8 +206,5 @@ def test_key_is_confirmed_at_a_pinned_level_unless_the_leader_may_be_older(run):
             swarm.home, *swarm.find_refusal("ann", CERTIFICATE).partition("swarmctl identity ")[2].split()
         )
         assert (swarm.rows.get("ann").keys, swarm.rows.get("ann").inactive_keys) == (before.keys, ())
-        put_manager(swarm, "0.12.0")
-        put_manager(swarm, "0.13.0")
-        assert (await swarm.home.refusal("POST", f"{PATH}/ann/confirm", {"Key": CERTIFICATE}))[0] == 501
 
     run(story)

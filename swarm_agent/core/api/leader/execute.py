@@ -121,7 +121,7 @@ async def at_leader(backend: Reader, request: Request, command: AnyCommand, key:
     Raises:
         NoLeader: no manager leads; nothing was done.
     """
-    bound = await read_key(backend, request, key)
+    bound = await read_key(request, key)
     force = flag(request, "force")
     return await _send(get_unscoped(backend), request.client, command, request.credential, bound, force=force)
 

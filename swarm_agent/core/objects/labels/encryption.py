@@ -11,7 +11,6 @@ from typing import Final
 
 import msgspec
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.options import ENCRYPTED
@@ -63,11 +62,7 @@ def is_opted_out(spec: ClusterSpec) -> bool:
 
 def is_pending(cluster: Cluster | None) -> bool:
     """Whether the nodes try out WireGuard beside their plain tunnels, so that the leader can switch to it."""
-    return (
-        cluster is not None
-        and features.is_upgraded(cluster.feature_level)
-        and not (cluster.encrypted or _get_label(cluster.spec))
-    )
+    return cluster is not None and not (cluster.encrypted or _get_label(cluster.spec))
 
 
 def replace_spec(cluster: Cluster, spec: ClusterSpec, nodes: Iterable[Node]) -> Cluster:
@@ -78,7 +73,7 @@ def replace_spec(cluster: Cluster, spec: ClusterSpec, nodes: Iterable[Node]) -> 
     """
     if _get_label(spec) == "true" and not of_all(cluster):
         must_be_possible(nodes)
-    stays = features.is_upgraded(cluster.feature_level) and of_all(cluster) and not is_opted_out(spec)
+    stays = of_all(cluster) and not is_opted_out(spec)
     return msgspec.structs.replace(cluster, spec=spec, encrypted=stays)
 
 
@@ -89,8 +84,6 @@ def find_obstacle(nodes: Sequence[Node]) -> str:
     """
     if down := [node for node in nodes if node.status.state != NodeState.READY]:
         return f"waiting for nodes that are not ready ({_name(down)}). Start or remove them"
-    if older := [node for node in nodes if not features.is_upgraded(node.feature_level)]:
-        return f"waiting for the upgrade of {_name(older)}. Run the playbook swarm.cluster.upgrade"
     if lacking := [node for node in nodes if not node.description.tunnel_key]:
         return f"WireGuard is missing on {_name(lacking)}. Install it with the playbook swarm.cluster.site"
     numbers = {node.number for node in nodes}

@@ -63,12 +63,12 @@ async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Res
     form = _fill_form(backend, request.query)
     command, back = _command(backend, form)
     store, key = get_unscoped(backend).store, request.query.get("key", "")
-    bound = await write_keys.read_key(backend, request, key)
+    bound = await write_keys.read_key(request, key)
     if bound is not None and _has_receipt(store, bound):
         return await _show_applied(facts, back)
     if bound is None or _has_expired(store, bound):
         key = write_keys.make_key(backend)
-        if key and "text/html" in request.header("Accept"):  # only a browser has a history
+        if "text/html" in request.header("Accept"):  # only a browser has a history
             return _redirect(f"plan?{urlencode({**request.query, 'key': key})}")
     plan = await build_preview(backend, request, command, form)
     values = {"plan": plan, "back": back, "key": key, "read_only": is_read_only(request)}
@@ -125,7 +125,7 @@ async def _show_failure(backend: Reader, request: Request, err: SwarmError, back
 async def _is_unused(backend: Reader, request: Request, key: str) -> bool:
     """Return whether it is certain that no attempt with this key has written anything."""
     try:
-        bound = await write_keys.read_key(backend, request, key)
+        bound = await write_keys.read_key(request, key)
         await backend.read_barrier()
     except SwarmError:
         return False

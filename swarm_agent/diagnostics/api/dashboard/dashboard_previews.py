@@ -13,7 +13,6 @@ from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.leader.revision_writes import digest_moves
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import (
     AnyCommand,
@@ -116,8 +115,7 @@ async def ask_leader(backend: Reader, request: Request, command: AnyCommand, key
 
 
 async def _run_dry(backend: Reader, request: Request, command: AnyCommand) -> Json:
-    kind = Preview if features.is_upgraded(backend.store.feature_level) else DryRun
-    return await ask_leader(backend, request, kind(command))
+    return await ask_leader(backend, request, Preview(command))
 
 
 async def _preview_service(
@@ -125,12 +123,10 @@ async def _preview_service(
 ) -> ActionPlan:
     name = resolve(backend.store, Service, form["service"]).spec.name or ""
     plan = await _run_dry(backend, request, command)
-    changes, effects = plan.get("Changes", ()), plan.get("Services", ())
+    changes, effects = plan["Changes"], plan.get("Services", ())
     steps = tuple(step for change in changes for step in _list_steps(change))
     outcome = _count_steps(steps) or "no task changes"
-    if "Changes" not in plan:
-        outcome = "its tasks cannot be forecast until the swarm's upgrade is complete"
-    elif any("Placement" not in change for change in changes):
+    if any("Placement" not in change for change in changes):
         outcome = "it has too many tasks for a forecast"
     button, (shell, ansible) = f"{_VERBS[form['do']]} {name}", _format_equivalents(name, command)
     return ActionPlan(

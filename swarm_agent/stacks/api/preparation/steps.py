@@ -16,7 +16,6 @@ from swarm_agent.access.identities.request_limits import check_spec
 from swarm_agent.core.api import readiness
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import stack_checks
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, StackSpec
 from swarm_agent.data.backups.control import stack_labels
@@ -71,7 +70,7 @@ class StackPreparation:
             return mounted
         project = await self._apply_backup_and_host_paths(self._assign_platforms(mounted))
         project, lookups = await self._pin_images(sources, project)
-        if self._is_managing and features.is_upgraded(self._backend.store.feature_level):
+        if self._is_managing:
             inputs = await asyncio.to_thread(lost_values.record_inputs, read, sources.inputs.get(read.name))
             project = replace(project, spec=replace(project.spec, inputs=inputs))
         return self._review(project, lookups)

@@ -6,11 +6,9 @@ import json
 
 import h11
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.core.api import write_keys
 from swarm_agent.core.http.server import Request
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.identity_records import ClientCredential
 from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
@@ -237,16 +235,12 @@ def test_bad_key_is_refused(tmp_path, key, status):
     play(tmp_path, story)
 
 
-def test_incomplete_upgrade_neither_invites_nor_takes_keys(tmp_path):
+def test_response_invites_keys_with_the_index(tmp_path):
     async def story(home):
         async def read_index():
             headers = dict((await home.client._exchange("GET", "/secrets", None, {})).headers)
             return headers.get(b"swarm-write-index") or headers.get(b"Swarm-Write-Index")
 
-        backend, key = home.backend, make_key(home)
-        assert int(await read_index()) == backend.store.index
-        backend.put(replace(backend.store.cluster, feature_level=features.PREVIOUS))
-        assert (await read_index(), write_keys.make_key(backend)) == (None, "")
-        assert (await home.ask("POST", "/secrets/create", SECRET, headers=key))[0] == 501
+        assert int(await read_index()) == home.backend.store.index
 
     play(tmp_path, story)

@@ -6,20 +6,11 @@ import pytest
 
 from swarm_agent.core.dispatcher import node_status
 from swarm_agent.core.dispatcher.session_timing import compute_timing
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.conditions import DUPLICATE_IDENTITY, NodeCondition
-from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.records import NodeDescription, NodeStatus
 from tests.lib.direct_log import DirectLog, make_node
-
-
-@pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
-def test_only_fields_that_every_manager_can_read_are_stored(level):
-    reported = NodeDescription(pool=PoolState(), network_mounts={"/mnt": True}, tunnel_peers=(2,))
-    stored = node_status.with_description(DirectLog(level=level).store, reported, make_node()).description
-    assert stored == (reported if level == features.CURRENT else NodeDescription(pool=PoolState()))
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,6 @@ from swarm_agent.core.objects.stored.records import (
 )
 from swarm_agent.core.rpc.messages import (
     Beat,
-    Described,
     Heard,
     Hello,
     Leased,
@@ -142,11 +141,11 @@ def in_virtual_time(test):
 @in_virtual_time
 async def test_hello_registers_the_addresses_that_the_role_allows(role, data_addr, expected):
     leader = await Leader(make_node(role=role)).start()
-    await leader.connect(Hello(NodeDescription(hostname="a"), data_addr, "m:1", "r:1", feature_level=14))
+    await leader.connect(Hello(NodeDescription(hostname="a"), data_addr, "m:1", "r:1", feature_level=15))
     node = leader.node
     assert (node.data_addr, node.manager_addr, node.rpc_addr) == expected
     assert (node.status.state, node.description.hostname) == (NodeState.READY, "a")
-    assert leader.dispatcher.levels() == {"n1": node.feature_level} == {"n1": 14}
+    assert leader.dispatcher.levels() == {"n1": node.feature_level} == {"n1": 15}
 
 
 @in_virtual_time
@@ -162,10 +161,10 @@ def build_hello(level, version):
     return replace(FIRST, description=NodeDescription(agent_version=version), feature_level=level)
 
 
-@pytest.mark.parametrize(("level", "version"), [(3, "0.1.0"), (11, "0.9.0+abc"), (13, "0.11.0+abc")])
+@pytest.mark.parametrize(("level", "version"), [(3, "0.1.0"), (11, "0.9.0+abc"), (14, "0.12.0+abc")])
 @in_virtual_time
 async def test_old_release_is_refused_and_goes_down_with_the_remedy(level, version):
-    leader = await Leader(make_node(feature_level=14), make_task()).start()
+    leader = await Leader(make_node(feature_level=15), make_task()).start()
     for _ in range(20):
         agent = await leader.connect(build_hello(level, version))
         assert (type(agent.error), agent.received) == (ReleaseTooOld, [])
@@ -191,8 +190,8 @@ async def test_old_copy_of_a_connected_host_changes_nothing():
 @in_virtual_time
 async def test_pinned_worker_has_the_level_of_its_release():
     leader = await Leader(make_node()).start()
-    assert (await leader.connect(build_hello(12, "0.12.0+abc"))).error is None
-    assert leader.dispatcher.levels() == {"n1": leader.node.feature_level} == {"n1": 14}
+    assert (await leader.connect(build_hello(14, "0.13.0+abc"))).error is None
+    assert leader.dispatcher.levels() == {"n1": leader.node.feature_level} == {"n1": 15}
 
 
 @in_virtual_time
@@ -243,19 +242,6 @@ async def test_node_receives_each_change_of_its_spec_its_role_the_managers_and_t
     assert await list_kinds_after(replace(leader.store.cluster, next_root=root)) == [Trust]
     assert agent.received == [Trust(b"", b"next", 50_000_000)]
     assert await list_kinds_after(replace(leader.store.cluster, subnet_size=20)) == []
-
-
-@pytest.mark.parametrize(("field", "value"), [("network_mounts", {"/a": True}), ("tunnel_peers", (2,))])
-@in_virtual_time
-async def test_description_is_completed_when_the_feature_level_rises(field, value):
-    leader = await Leader(make_node(), level=features.PREVIOUS).start()
-    agent = await leader.connect()
-    agent.send(Described(NodeDescription(hostname="b", **{field: value})))
-    await asyncio.sleep(1.5)
-    assert leader.node.description == NodeDescription(hostname="b")
-    leader.put(replace(leader.store.cluster, feature_level=features.CURRENT))
-    await asyncio.sleep(1.5)
-    assert getattr(leader.node.description, field) == value
 
 
 @pytest.mark.parametrize(

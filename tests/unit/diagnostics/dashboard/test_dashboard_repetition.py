@@ -9,11 +9,10 @@ import pytest
 
 from swarm_agent.cli import repetition
 from swarm_agent.cli.dashboard import DO, PAGES
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import NoLeader, Unavailable
 from swarm_agent.diagnostics.api.dashboard import dashboard_actions
-from tests.unit.core.api.backend_double import play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import create, image, update, with_nodes
 from tests.unit.diagnostics.dashboard.test_dashboard import door_to, enter, get
 from tests.unit.diagnostics.dashboard.test_dashboard_actions import planned, send
@@ -85,10 +84,9 @@ def test_unknown_outcome_advises_a_reload_only_with_a_key(tmp_path, monkeypatch,
     monkeypatch.setattr(repetition, "REPEAT_S", 0 if has_key else 60)
 
     async def scenario(home):
-        if not has_key:
-            home.backend.put(replace(home.backend.store.cluster, feature_level=features.PREVIOUS))
         form = await plan_rollback(home)
-        assert ("key" in form) == has_key
+        if not has_key:
+            del form["key"]
         with door_to(home) as door:
             status, text = await asyncio.to_thread(post, door, form)
         assert (status, len(attempts), "Reload" in text) == (expected, 1, has_key)

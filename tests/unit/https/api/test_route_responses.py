@@ -7,21 +7,19 @@ import msgspec
 import pytest
 
 from swarm_agent.core.network.model.proxy_view import ProxyRoute
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.route_responses import MAX_PAGE_BYTES
 from swarm_agent.https.control import proxy_needs
 from swarm_agent.https.control.proxy_part import ProxyPart
-from tests.unit.core.api.backend_double import NODE_ID, play, replace
+from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
-from tests.unit.https.api.test_http_routes import label_node, labels, routed, update
+from tests.unit.https.api.test_http_routes import labels, routed, update
 from tests.unit.https.api.test_route_labels import API, encode
 from tests.unit.stacks.api.test_stack_rollback import deploy, list_tasks
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
 
 PAGE = {"maintenance-page": "config:page"}
-NEW = [{"compress": "true"}, {"headers": "A: b"}, {"maintenance": "true"}, PAGE]
 
 
 def read_route(home):
@@ -125,32 +123,6 @@ def test_list_and_dashboard_show_the_route_that_is_in_maintenance(tmp_path, caps
             ("stacks", "(maintenance)"),
         ):
             assert (await home.get(f"/swarm-agent/dashboard/{page}")).decode().count(text) == 1, page
-
-    play(tmp_path, story)
-
-
-@pytest.mark.parametrize("given", NEW)
-def test_labels_wait_for_the_swarm_and_its_proxy_hosts(tmp_path, given):
-    async def story(home):
-        backend = home.backend
-
-        def set_levels(swarm, node):
-            backend.put(replace(backend.store.cluster, feature_level=swarm))
-            backend.put(replace(backend.store.nodes.get(NODE_ID), feature_level=node))
-
-        async def refuses(request):
-            status, response = await request
-            return status >= 400 and "needs feature level 15" in response["message"]
-
-        await create_page(home)
-        await home.ask("POST", "/services/create", routed("web"))
-        await label_node(home, "true")
-        for level in (features.PREVIOUS, features.CURRENT):
-            set_levels(level, features.PREVIOUS)
-            assert await refuses(update(home, "web", routed("web", **given)))
-        await label_node(home, "false")
-        assert (await update(home, "web", routed("web", **given)))[0] == 200
-        assert await refuses(label_node(home, "true"))
 
     play(tmp_path, story)
 

@@ -233,7 +233,7 @@ def test_secret_stays_while_the_settings_name_it(tmp_path):
     backend_double.play(tmp_path, story)
 
 
-def test_module_declares_the_provider_from_level_15(tmp_path, capsys):
+def test_module_declares_the_provider(tmp_path, capsys):
     async def story(home):
         async def run(**more):
             acme = {"directory": ACME["Directory"], "agree_to_terms": True, **more}
@@ -242,9 +242,7 @@ def test_module_declares_the_provider_from_level_15(tmp_path, capsys):
 
         store = home.backend.store
         dns = {"dns_provider": "ddns", "dns_secret": "dns", "dns_names": ["*.Apps.example.com."]}
-        home.backend.put(replace(store.cluster, feature_level=14))
-        assert ("feature level 15" in await run(**dns), await run()) == (True, True)
-        home.backend.put(replace(store.cluster, feature_level=15))
+        assert await run() is True
         assert [await run(**dns), await run(**dns), await run(**dns, dns_resolvers=["::1"])] == [
             True,
             False,

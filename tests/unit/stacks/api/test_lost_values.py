@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from swarm_agent.core.objects import features
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_relative_mounts
@@ -93,16 +92,12 @@ def test_any_field_is_protected_until_the_loss_is_allowed(run, fields, top, vari
     run(story)
 
 
-@pytest.mark.parametrize("level", [features.PREVIOUS, features.CURRENT])
 @pytest.mark.parametrize("environment", [["PW"], {"PW": "${PW}"}])
-def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatch, level, environment):
+def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatch, environment):
     async def story(shop):
-        backend = shop.home.backend
-        backend.put(replace(backend.store.cluster, feature_level=level))
         write(shop, {"environment": environment})
         monkeypatch.setenv("PW", "hush")
         await deploy(shop)
-        assert (backend.store.stacks.get("shop").spec.inputs is None) == (level == features.PREVIOUS)
         monkeypatch.delenv("PW")
         assert "variable PW is not set" in (output := await deploy(shop))
         assert output.endswith("exit 2")

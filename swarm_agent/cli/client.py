@@ -275,7 +275,7 @@ def check_release(path: str, response: http.client.HTTPResponse | None = None) -
 
 
 def _find_refusal(path: str) -> str:
-    """Judge an agent without the header, which the previous release does not send either."""
+    """Judge an agent without the header, as releases before 0.13 are."""
 
     def read(target: str, timeout_s: float) -> Any:
         response, body = _send(path, ("GET", target), None, {}, timeout_s, is_repeatable=True)

@@ -11,9 +11,7 @@ import select
 import socket
 import threading
 from collections.abc import Callable
-from functools import partial
 from http import HTTPStatus
-from http.client import HTTPResponse
 from typing import Any, Self, TypeVar
 
 from swarm_agent.cli.client import (
@@ -28,9 +26,7 @@ from swarm_agent.cli.client import (
 from swarm_agent.cli.connection_owner import can_find_owners, find_owner
 from swarm_agent.cli.forwarding import ForwardCarrier, SharedCall
 from swarm_agent.cli.lookup import find_tasks
-from swarm_agent.cli.tasks import CHUNK, disconnect, open_stream
 from swarm_agent.cli.terminal import print_warning
-from swarm_agent.core.http.multiplexing import PROTOCOL, SUPPORT_HEADER
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.system.sockets import reset_on_close
 
@@ -126,7 +122,7 @@ class ServiceForwarder:
     def prepare(self, port: int) -> None:
         """Check that the port may be forwarded, and connect to the manager. Raises Failed."""
         carrier, task_id = self._try_tasks(lambda id_: (self._open_carrier(id_, port), id_))
-        self._last = (carrier, task_id) if carrier else None
+        self._last = carrier, task_id
         self._list_running()  # the carrier has taken the idle SSH session, and a new one is slow
 
     def serve(self, port: int, local: socket.socket) -> None:
@@ -173,12 +169,7 @@ class ServiceForwarder:
         early = {last: last[0].connect(last[1], port)} if (last := self._last) else {}
 
         def connect(task_id: str) -> Callable[[socket.socket], None]:
-            if (carrier := self._open_carrier(task_id, port)) is None:
-                target = _locate(task_id, port)
-                confirm = partial(_check, self._path, task_id, port)
-                return partial(
-                    _relay, *open_stream(self._path, target, None, failure="cannot connect"), confirm
-                )
+            carrier = self._open_carrier(task_id, port)
             carry = (early.pop((carrier, task_id), None) or carrier.connect(task_id, port)).wait()
             self._last = carrier, task_id
             return carry
@@ -190,8 +181,8 @@ class ServiceForwarder:
                 self._last = None if self._last is last else self._last
                 unused.abandon()
 
-    def _open_carrier(self, task_id: str, port: int) -> ForwardCarrier | None:
-        """Return the current manager's carrier, or None if it runs 0.12, which has none."""
+    def _open_carrier(self, task_id: str, port: int) -> ForwardCarrier:
+        """Return the current manager's carrier. Raises Failed."""
         earlier = self._failure
         with self._opening:
             manager = get_manager(self._path)
@@ -200,8 +191,7 @@ class ServiceForwarder:
             if self._failure is not None and self._failure is not earlier:
                 raise Failed(str(self._failure))  # another thread has just tried
             try:
-                if not _check(self._path, task_id, port):
-                    return None
+                _check(self._path, task_id, port)
                 self._carriers[manager] = ForwardCarrier(self._path)
             except AgentUnavailable as err:
                 self._failure = err
@@ -209,49 +199,12 @@ class ServiceForwarder:
             return self._carriers[manager]
 
 
-def _locate(task_id: str, port: int) -> str:
-    return f"/swarm-agent/tasks/{task_id}/forward?port={port}"
-
-
-def _check(path: str, task_id: str, port: int) -> bool:
-    """Return whether the manager can multiplex. Raises Failed if it refuses the port."""
-    response, body = send_request(
-        path, ("POST", _locate(task_id, port)), None, {}, PATIENCE_S, is_repeatable=True
-    )
+def _check(path: str, task_id: str, port: int) -> None:
+    """Raise Failed if the manager refuses the port."""
+    request = "POST", f"/swarm-agent/tasks/{task_id}/forward?port={port}"
+    response, body = send_request(path, request, None, {}, PATIENCE_S, is_repeatable=True)
     if response.status >= HTTPStatus.BAD_REQUEST:
         raise make_failure(response.status, body)
-    return response.getheader(SUPPORT_HEADER) == PROTOCOL
-
-
-def _relay(
-    remote: socket.socket, response: HTTPResponse, confirm: Callable[[], object], local: socket.socket
-) -> None:
-    """Carry a connection through a manager of 0.12. A slow reader slows the sender down.
-
-    Its stream has no end marker, so ``confirm`` raises Failed if the access or the manager has ended instead.
-    """
-    local.setblocking(True)
-    sending = threading.Thread(target=_send_input, args=(local, remote), daemon=True)
-    sending.start()
-    with remote, response:
-        try:
-            while data := response.fp.read1(CHUNK):
-                local.sendall(data)
-            confirm()
-            reset_on_close(local, enabled=False)
-        finally:
-            disconnect(remote)
-            with contextlib.suppress(OSError):
-                local.shutdown(socket.SHUT_RD)
-            sending.join()
-
-
-def _send_input(local: socket.socket, remote: socket.socket) -> None:
-    with contextlib.suppress(OSError):
-        while data := local.recv(CHUNK):
-            remote.sendall(data)
-    with contextlib.suppress(OSError):
-        remote.shutdown(socket.SHUT_WR)
 
 
 def register(commands: Any) -> None:

@@ -152,10 +152,13 @@ def _draw_history(points: list[dict[str, Any]]) -> list[str]:
 def screen(facts: dict[str, Any], view: TopView, why: list[str], width: int, height: int) -> list[str]:
     """The lines of the whole screen, each at most ``width`` characters. ``why``: what is said of ``view.asked``."""
     ready = sum(node["State"] == "ready" and not node.get("Impaired") for node in facts["Nodes"])
-    where = f" on {facts['ServedBy']}" if facts.get("ServedBy") else ""  # the previous release lacks it
     top = [
         f"{ready}/{len(facts['Nodes'])} nodes ready, {facts['Managers']}/{facts['ManagersOf']} managers available, {len(facts['Services'])} services"
-        + (f", NO LEADER{where} for {facts['Leaderless']:.0f} s" if facts["Leaderless"] else ""),
+        + (
+            f", NO LEADER on {facts['ServedBy']} for {facts['Leaderless']:.0f} s"
+            if facts["Leaderless"]
+            else ""
+        ),
         *_list_findings(facts, height),
         "",
     ]

@@ -301,7 +301,7 @@ def parse_config(path: Path, text: str, convert: Callable[[dict[str, Any]], dict
         raw = tomllib.loads(text)
     except tomllib.TOMLDecodeError as err:
         raise InvalidSpec(f"{path}: {err}") from err
-    # The role sets the variable, because the previous release would refuse a file with the key.
+    # The role sets the variable, because a release before 0.13 would refuse a file with the key.
     if value := os.environ.get(_OBEY_FIREWALL):
         if value not in ("true", "false"):
             raise InvalidSpec(f"{_OBEY_FIREWALL}: {value!r} is neither true nor false")

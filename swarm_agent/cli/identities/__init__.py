@@ -53,8 +53,10 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
 
 def set_(path: str, arguments: argparse.Namespace) -> None:
     body = {"Role": arguments.role, "Stacks": arguments.stack, "Expires": arguments.expires}
-    lists = {"Services": arguments.service, "PrivilegedServices": arguments.privileged_service}
-    body |= {field: names for field, names in lists.items() if names}  # 0.12 refuses the fields
+    body |= {
+        "Services": arguments.service or None,
+        "PrivilegedServices": arguments.privileged_service or None,
+    }
     if arguments.ssh_key is not None:
         body["SSHKeys"] = [line for file in arguments.ssh_key for line in _read_keys(file)]
     _print_result(call(path, "POST", _locate(arguments), body), f"{arguments.name} is unchanged")

@@ -120,9 +120,6 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     confirmed: list[str] = []
     if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty():
         asked = time.monotonic()
-        # Only the previous release reports this, instead of refusing the deployment.
-        if project.get("FallsBack") and not confirm("deploy with the variables' defaults? [y/N] "):
-            raise Failed("nothing was changed")
         confirmed = _confirm_files(path, project, arguments) if _has_writable_files(project) else []
         began += time.monotonic() - asked
     known += confirmed

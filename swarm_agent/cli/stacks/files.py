@@ -49,9 +49,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
-    # Only the previous release needs this to notice a missing .env.
-    is_read = arguments.env_file or any(file.is_file() for file in env_files)
-    target += f"&env_file={'read' if is_read else 'missing'}{_format_uses(uses)}"
+    target += _format_uses(uses)
     lists = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
     body |= {name: values for name, values in lists.items() if values}
     if body["Digests"]:

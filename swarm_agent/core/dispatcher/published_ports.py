@@ -152,7 +152,7 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
 
 
 def _limit(port: PublishedPort, allowed: tuple[str, ...]) -> PublishedPort:
-    """Limit the port to these clients, if any. The previous release ignores them, and gets no address."""
+    """Limit the port to these clients, if any. A netd before 0.13 ignores them, and gets no address."""
     if not allowed:
         return port
     at = port.addresses + port.addresses6

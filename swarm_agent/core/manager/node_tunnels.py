@@ -17,7 +17,6 @@ from swarm_agent.core.system.sockets import TunnelSocket, enlarge_buffer, read_b
 from swarm_agent.core.system.waiting import await_shielded
 
 OPEN_S = 10.0  # how long a node may take to connect its engine
-PIECE = limits.CALLS["Tunnel"] // 2  # bytes of data in a message; nodes of any release accept that many
 
 Ask = Callable[[str, TunnelWanted], Awaitable[bool]]
 """Pass a request on to the node with this id; returns whether it has a session with the leader. Raises SwarmError if there is no leader."""
@@ -55,11 +54,11 @@ class NodeTunnels:
         theirs = TunnelSocket(fileno=other.detach())
         ours.setblocking(False)
         for sock in (ours, theirs):
-            enlarge_buffer(sock, PIECE)
+            enlarge_buffer(sock, limits.TUNNEL_PIECE)
         request_id = self._new_id()
         request = self._requests[request_id] = _Request(node_id, ours, theirs, target)
         try:
-            await self._connected(request, TunnelWanted(request_id, self._addr, target, PIECE))
+            await self._connected(request, TunnelWanted(request_id, self._addr, target))
         except BaseException:
             theirs.close()
             if not request.answer.done() or request.answer.cancelled() or request.answer.result():
@@ -99,7 +98,7 @@ class NodeTunnels:
         receiving = asyncio.create_task(_receive(request, pieces), name=f"tunnel of {caller.node_id}")
         try:
             with contextlib.suppress(ConnectionError):
-                async for data in read_batches(request.sock, PIECE):
+                async for data in read_batches(request.sock, limits.TUNNEL_PIECE):
                     yield TunnelPiece(data)
             if not (receiving.done() or request.peer.is_reset()):
                 yield TunnelPiece()

@@ -89,6 +89,7 @@ CALLS: Final = {
     "Discovery": 1 * KIB,
 }
 """Bytes of a message, by call."""
+TUNNEL_PIECE: Final = CALLS["Tunnel"] // 2  # bytes of data in a message
 SESSION: Final = {
     "hello": 1536 * KIB,
     "described": 1536 * KIB,

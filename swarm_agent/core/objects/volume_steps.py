@@ -121,7 +121,6 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     owner: BackupOwner | None = None
     accepts_size: bool = False  # as in ``VolumeOperation``
     is_replacement: bool = False  # the backup is the first of data that has taken the place of other data
-    may_freeze: bool = False  # always set: without it, the previous release makes no point-in-time copy
     read_only: bool = False  # nothing may be written to the repository, not even a lock
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``

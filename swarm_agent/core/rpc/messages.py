@@ -51,7 +51,7 @@ class Assignment(msgspec.Struct, frozen=True):
     ready_check: ReadyCheck | None = None  # until the task runs
     donor: str = ""  # the name of the task whose anonymous volumes it inherits
     is_rollback: bool = False  # its project files bring back those that were kept
-    keeping: VolumeKeeping | None = None  # None: its anonymous volumes end with it (feature level 15)
+    keeping: VolumeKeeping | None = None  # None: its anonymous volumes end with it
 
 
 class Piece(msgspec.Struct, frozen=True):
@@ -167,13 +167,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     heartbeat_period: int  # nanoseconds
     slowness: int = 1  # the manager's
     reconnect_s: float = 0.0  # a worker that loses this leader may wait so long before it tries another
-    restarts: bool = False  # it has stored ``Hello.restart_s``; false only below ``features.PREVIOUS``
-    # A node of the previous release uses these parts of the protocol only if they are offered.
-    answers: bool = True
-    pauses: bool = True
-    usage: bool = True
-    checks: bool = True
-    resumes: bool = True
+    restarts: bool = False  # it has stored ``Hello.restart_s``; false only below feature level 14
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):
@@ -254,9 +248,6 @@ class TunnelWanted(msgspec.Struct, frozen=True, omit_defaults=True, tag="tunnel"
     request_id: str
     addr: str
     target: ContainerPort | None = None  # instead of the engine
-    max_piece: int = (
-        64 * 1024
-    )  # bytes of data in a message to this manager; the previous release accepts no more
 
 
 COMPARE_ONLY = ""
@@ -274,7 +265,6 @@ class ExaminationWanted(msgspec.Struct, frozen=True, tag="examination"):
     tasks: dict[str, int] | None = None
     networks: dict[str, int] | None = None
     port: tuple[str, int] | None = None
-    disks: bool = True  # a node of the previous release reports what fills its disks only on request
 
 
 class Leased(msgspec.Struct, frozen=True, tag="leased"):

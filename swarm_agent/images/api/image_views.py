@@ -70,7 +70,7 @@ class BlobProgressView(BlobView, frozen=True, kw_only=True):
 class MissingBlobsView(ApiAnswer, frozen=True, kw_only=True):
     missing: list[BlobProgressView]
     held: list[BlobView]
-    can_fetch: bool  # always true; for clients of the previous release
+    can_fetch: bool  # always true
 
 
 class FetchedLayersView(ApiAnswer, frozen=True, kw_only=True):

@@ -56,7 +56,7 @@ async def read(backend: Reader, request: Request) -> Response:
     A client that builds images passes ``build=missing`` or ``build=all``.
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
-    ``env_file`` is for the previous release. It has no effect, because the stack records the set variables.
+    Clients of 0.13 send ``env_file``. It has no effect, because the stack records the set variables.
     ``env_set`` and ``env_unset`` list the variables to which an env file refers that the client has expanded.
     With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """

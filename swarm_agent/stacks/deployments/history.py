@@ -79,7 +79,7 @@ def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
 
 def list_one_time(stack: str, states: States) -> set[str]:
     """Return the names of the services that ran once in these states."""
-    # A record of the previous release has only the conditions in its specs.
+    # A record from before 0.13 has only the conditions in its specs.
     is_old = any(one.awaited is None for one in states.values())
     named = list_awaited(stack, (one.spec for one in states.values())) if is_old else set()
     return {

@@ -96,7 +96,7 @@ def has_no_replicas(spec: ServiceSpec) -> bool:
 
 def list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
     """Return the unchanged services that had never run, because they waited for one that it changed."""
-    if deployment.released is not None:  # a new deployment has none yet, nor has one of the previous release
+    if deployment.released is not None:  # a new deployment has none yet, nor has one from before 0.13
         return list(deployment.released)
     changed = set(list_changed(deployment))
     released: list[str] = []

@@ -6,6 +6,7 @@ The previous release is played by this one, pinned with ``feature_level`` in age
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Awaitable, Callable
 
 import msgspec
@@ -17,6 +18,7 @@ from swarm_agent.core.manager.role_manager import admit
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import ReleaseTooOld, SwarmError
+from swarm_agent.core.objects.labels.declarations import OPTIONS
 from swarm_agent.core.objects.labels.port_addresses import ALLOW_LABEL
 from swarm_agent.core.rpc.messages import JoinRaft, Welcome
 from tests.lib.sim_checks import ClusterChecks, unsettled
@@ -75,7 +77,9 @@ async def refused(c: SimCluster, name: str, reason: str) -> None:
     assert c[name].manager is None
 
 
-def test_the_level_rises_after_the_last_manager() -> None:
+def test_the_level_rises_after_the_last_manager(monkeypatch) -> None:
+    monkeypatch.setitem(OPTIONS, "publish.allow", dataclasses.replace(OPTIONS["publish.allow"], is_new=True))
+
     async def story(c: SimCluster) -> None:
         for name in ("m1", "m2"):
             await upgrade(c, name)

@@ -12,6 +12,7 @@ from swarm_agent.core.agent.session.session import first_to_end
 from swarm_agent.core.agent.tasks.task_ports import connect_port
 from swarm_agent.core.http.client import EngineConnection
 from swarm_agent.core.http.hijacked_streams import detach_socket
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.core.rpc.grpc import Call
 from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
@@ -52,7 +53,7 @@ async def _carry(call: Call, engine: socket.socket, wanted: TunnelWanted) -> Non
     try:
         reset_on_close(engine, enabled=True)
         try:
-            async for data in read_batches(engine, wanted.max_piece):
+            async for data in read_batches(engine, limits.TUNNEL_PIECE):
                 await call.write(TunnelPiece(data))
             # The kernel reports a reset only once, possibly to the writer.
             is_reset = to_engine.done() and isinstance(to_engine.exception(), ConnectionResetError)

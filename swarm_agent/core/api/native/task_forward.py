@@ -34,7 +34,7 @@ _audited: WeakKeyDictionary[Store, dict[tuple[str, str], float]] = WeakKeyDictio
 async def forward(backend: Reader, request: Request, wanted: str) -> object:
     """``POST /swarm-agent/tasks/{id}/forward``. Without the header Upgrade, it only checks the request.
 
-    With it, the route carries one connection, which is how swarmctl of the previous release forwards ports.
+    With it, the route carries one connection.
     """
     task, target = _authorize(backend, request, wanted, request.query.get("port", ""))
     if not request.header("upgrade"):

@@ -123,8 +123,8 @@ class PublishedPort(Struct, frozen=True, array_like=True):
     addresses: tuple[str, ...] = ()
     handover: tuple[str, ...] = ()
     addresses6: tuple[str, ...] = ()  # only together with ``addresses``
-    allowed: tuple[str, ...] = ()  # feature level 15: subnets of the clients; empty: all
-    # With ``allowed``, this replaces both lists of addresses, so the previous release closes the port.
+    allowed: tuple[str, ...] = ()  # subnets of the clients; empty: all
+    # With ``allowed``, this replaces both lists of addresses, so a netd before 0.13 closes the port.
     allowed_at: tuple[str, ...] = ()
 
 

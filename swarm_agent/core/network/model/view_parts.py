@@ -86,7 +86,7 @@ ENTRIES: dict[str, Any] = {
     "published": Published,  # INGRESS, by service
     "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
     "route": ProxyRoute,  # PROXY, by id
-    "target": ProxyTarget,  # PROXY, by task: only from a leader of the previous release
+    "target": ProxyTarget,  # PROXY, by task: only from a leader of 0.12, which a node cannot recognize
     "targets": tuple[ProxyTarget, ...],  # PROXY, by task
     "fronts": TrustedFronts,  # PROXY
     "certificate": HostCertificate,  # PROXY, by host name

@@ -18,7 +18,7 @@ _NO_LEADER = ("does not have a leader", "is not the leader")
 _LOST_LEADER = (
     "cannot reach the manager at",
     "leadership was lost before",
-)  # the previous release has no code
+)  # releases before 0.13 stored no code
 _READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
 _BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
 

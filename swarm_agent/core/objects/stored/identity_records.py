@@ -44,7 +44,7 @@ class Identity(Record, frozen=True, kw_only=True, tag="identity"):
     privileged_services: tuple[str, ...] = ()
     expires: int
     keys: tuple[IdentityKey, ...] = ()  # the active ones
-    # Level 15, but a recovery writes it at any level. The previous release refuses these keys too.
+    # The keys that are not active.
     inactive_keys: tuple[IdentityKey, ...] = ()
     owners: tuple[str, ...] = ()  # level 15: the inventories that list it
     suspended: bool = False  # level 15: its last owner has deleted its entry

@@ -395,7 +395,6 @@ def complete_step(volume: ManagedVolume, operation: VolumeOperation, step: Volum
         history=volume.history,
         repository_exists=exists and not operation.forced,
         started_at=operation.started_at,
-        may_freeze=True,
     )
 
 

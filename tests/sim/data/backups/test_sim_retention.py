@@ -129,7 +129,7 @@ async def report_a_copy_that_approaches_its_limits(world):
 
         async def execute(step, progress, original=storage.execute):
             report = await original(step, progress)
-            if step.action != "backup" or not step.may_freeze:
+            if step.action != "backup":
                 return report
             return replace(report, backups=(replace(report.backups[0], instant=copies[-1]),))
 

@@ -21,7 +21,7 @@ from swarm_agent.core.http import multiplexing
 from swarm_agent.core.http.multiplexing import PROTOCOL, StreamFrame
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.errors import PermissionDenied, Unavailable
+from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.labels.options import EXEC
 from swarm_agent.core.objects.stored.records import ContainerStatus, Task, TaskStatus
 from swarm_agent.core.system.sockets import TunnelSocket, reset_on_close
@@ -252,36 +252,6 @@ def test_invalid_frame_ends_the_connection(tmp_path, monkeypatch, accepted, fram
             assert response.fp.read(1) in (b"", bytes([StreamFrame.RESET]))
 
     monkeypatch.setattr(multiplexing, "WINDOW", 10)
-    play_client(tmp_path, monkeypatch, client)
-
-
-def test_manager_of_0_12_gets_a_request_for_each_connection(tmp_path, monkeypatch, servers):
-    def client(forwarder, upgraded):
-        for _ in range(2):
-            with connect(forwarder) as sock:
-                sock.shutdown(socket.SHUT_WR)
-                assert read_all(sock) == b"of-t1:5432 "
-        assert len(upgraded) == 2
-
-    monkeypatch.setattr(task_forward, "SUPPORT_HEADER", "Other")
-    play_client(tmp_path, monkeypatch, client)
-
-
-def test_download_that_a_manager_of_0_12_revokes_ends_with_a_reset(tmp_path, monkeypatch, accepted):
-    def refuse(*_):
-        raise PermissionDenied("the identity was revoked")
-
-    def client(forwarder, upgraded):
-        with connect(forwarder) as sock, accepted.get(timeout=30)[0] as server:
-            server.sendall(b"half")
-            assert sock.recv(4) == b"half"
-            monkeypatch.setattr(task_forward, "authorize_task", refuse)
-            loop, connection = upgraded[0]
-            loop.call_soon_threadsafe(connection.writer.transport.abort)
-            with pytest.raises(ConnectionResetError):
-                sock.recv(1)
-
-    monkeypatch.setattr(task_forward, "SUPPORT_HEADER", "Other")
     play_client(tmp_path, monkeypatch, client)
 
 

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import functools
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -146,15 +145,6 @@ async def test_hello_registers_the_addresses_that_the_role_allows(role, data_add
     assert (node.data_addr, node.manager_addr, node.rpc_addr) == expected
     assert (node.status.state, node.description.hostname) == (NodeState.READY, "a")
     assert leader.dispatcher.levels() == {"n1": node.feature_level} == {"n1": 15}
-
-
-@in_virtual_time
-async def test_welcome_has_the_offers_that_the_previous_release_needs():
-    leader = await Leader(make_node()).start()
-    sent = msgspec.to_builtins((await leader.connect()).received[0])
-    assert all(
-        sent[one] for one in ("answers", "pauses", "usage", "slowness", "checks", "resumes", "restarts")
-    )
 
 
 def build_hello(level, version):

@@ -49,9 +49,10 @@ def test_what_is_told_depends_on_what_helps() -> None:
         (11, "0.9.0+0123456789ab", True),
         (13, "0.11.0+0123456789ab", True),
         (13, "", True),
-        (12, "0.12.0+0123456789ab", False),  # pinned
+        (14, "0.13.0+0123456789ab", False),  # pinned
         (12, "1.0.0", False),
-        (14, "0.12.0+0123456789ab", False),
+        (14, "0.12.0+0123456789ab", True),
+        (15, "0.13.0+0123456789ab", False),
         (0, "", False),  # it has never had a session
     ],
 )

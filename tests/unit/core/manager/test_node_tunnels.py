@@ -17,6 +17,7 @@ from swarm_agent.core.agent.session.manager_clients import ManagerClients
 from swarm_agent.core.ca.ca import Subject
 from swarm_agent.core.manager import node_tunnels
 from swarm_agent.core.manager.node_tunnels import NodeTunnels
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.rpc.messages import ContainerPort, TunnelPiece, TunnelWanted
 
@@ -178,8 +179,7 @@ def test_port_of_a_container_is_connected_instead_of_the_engine(tmp_path, monkey
     play(tmp_path, echo, story)
 
 
-@pytest.mark.parametrize("max_piece", [(), (node_tunnels.PIECE,)], ids=["0.12", "current"])
-def test_pieces_fit_the_limit_of_the_manager(tmp_path, monkeypatch, max_piece):
+def test_pieces_fit_the_limit_of_the_manager(tmp_path, monkeypatch):
     sizes, write = [], Stream.write
 
     async def record(stream, piece):
@@ -196,9 +196,8 @@ def test_pieces_fit_the_limit_of_the_manager(tmp_path, monkeypatch, max_piece):
         writer.close()
 
     monkeypatch.setattr(Stream, "write", record)
-    monkeypatch.setattr(node_tunnels, "TunnelWanted", lambda *sent: TunnelWanted(*sent[:3], *max_piece))
     play(tmp_path, send, story)
-    assert 64 << 10 < max(sizes) <= node_tunnels.PIECE if max_piece else max(sizes) == 64 << 10
+    assert 64 << 10 < max(sizes) <= limits.TUNNEL_PIECE
 
 
 def test_reset_of_a_port_marks_the_tunnel_as_broken(tmp_path, monkeypatch):

@@ -65,7 +65,3 @@ def test_only_an_unused_location_may_be_created():
 def test_backup_without_a_history_deletes_no_backups():
     assert build_step(VOLUME).backup.keep
     assert not build_step(replace(VOLUME, history="")).backup.keep
-
-
-def test_previous_release_may_make_a_point_in_time_copy():
-    assert build_step(VOLUME).may_freeze

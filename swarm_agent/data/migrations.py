@@ -37,7 +37,7 @@ def convert_paused_update(view: View, service: Service, _now: int) -> Service:
 def convert_deadlines(_view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
     """Give each step without a deadline the whole time that it would get if it began now."""
     timed = (
-        replace(one, deadline=one.deadline or get_kind(volume, one).compute_deadline(one, now))
+        replace(one, deadline=one.deadline or get_kind(one).compute_deadline(one, now))
         for one in volume.operations
     )
     return replace(volume, operations=tuple(timed))
@@ -73,5 +73,5 @@ def convert_choice(view: View, volume: ManagedVolume, now: int) -> ManagedVolume
     if (running := volume.operation) is not None:
         if operations.is_irrevocable(volume, running):
             return volume
-        volume = get_kind(volume, running).abort(view, volume, running, _SUPERSEDED, now)
+        volume = get_kind(running).abort(view, volume, running, _SUPERSEDED, now)
     return switch_copy(view, volume, node_id, now)

@@ -593,7 +593,7 @@ CODES: Final[dict[str, Code]] = {
     "STANDBY_IMAGE_MISSING": Code(
         WARNING,
         "A standby cannot pull an image of its volumes' services",
-        "after a failover to this node, the services with this image would stay down",
+        "this node cannot take over automatically, and after a manual failover these services would stay down",
         "check that {node} can reach the registry, trusts it and has a login. The node retries within five "
         "minutes",
         examined=True,

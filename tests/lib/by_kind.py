@@ -4,20 +4,20 @@ from swarm_agent.data.kinds.table import get_kind
 
 
 def begin(volume, operation, now):
-    return get_kind(volume, operation).begin(volume, operation, now)
+    return get_kind(operation).begin(volume, operation, now)
 
 
 def find_error(view, volume, operation, now):
-    return get_kind(volume, operation).find_error(view, volume, operation, now)
+    return get_kind(operation).find_error(view, volume, operation, now)
 
 
 def is_step_complete(view, volume, operation):
-    return get_kind(volume, operation).is_step_complete(view, volume, operation)
+    return get_kind(operation).is_step_complete(view, volume, operation)
 
 
 def advance(view, volume, operation, now):
-    return get_kind(volume, operation).advance(view, volume, operation, now)
+    return get_kind(operation).advance(view, volume, operation, now)
 
 
 def abort(view, volume, operation, error, now):
-    return get_kind(volume, operation).abort(view, volume, operation, error, now)
+    return get_kind(operation).abort(view, volume, operation, error, now)

@@ -88,7 +88,7 @@ class SimStorage:
 
     def _check_pool(self, step):
         writes = step.action in ("snapshot", "pull", "clone", "fetch", "stage", "activate", "adopt")
-        reads = step.action in ("check", "serve", "backup", "survey", "reattach", "prune", "compare")
+        reads = step.action in ("check", "serve", "backup", "survey", "reattach", "prune")
         is_pooled = step.replicated or step.operation == "adopt" or step.action == "survey"
         if is_pooled and self.pool_fault and (writes or (reads and self.pool_fault == "missing")):
             raise SwarmError(POOL_ERRORS[self.pool_fault])
@@ -188,8 +188,6 @@ class SimStorage:
             case "activate":
                 self._activate(step)
                 await asyncio.sleep(STEP_S)  # it can be interrupted after it took effect
-            case "compare":
-                self._compare(step)
             case "reattach":
                 if name not in self.pool:
                     raise SwarmError("the subvolume is gone")
@@ -249,12 +247,6 @@ class SimStorage:
             case "measure":
                 return VolumeReport(id=step.id, sizes={n: len(self.read(n)) for n in step.names})
         return None
-
-    def _compare(self, step):
-        if step.snapshot not in self.snapshots[step.volume]:
-            raise SwarmError(f"the pool has no complete snapshot {step.snapshot} of volume {step.volume}")
-        if self.pool.get(step.volume) != self.snapshots[step.volume][step.snapshot]:
-            raise SwarmError(f"volume {step.volume} has changed on this node since the failover")
 
     def _check_intact(self, backup):
         if backup.id in self.world.damaged:

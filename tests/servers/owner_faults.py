@@ -80,14 +80,19 @@ def reboot_beside_standby_without_images(site):
         yield event
         site.wait_until_whole()
         site.wait_for_snapshots(time.time())
-        with site.record(Event("the owner returns after a failover to that standby")) as event:
+        with site.record(Event("the owner stays off beyond the grace period, beside that standby")) as event:
             lab.shut_down([owner])
-            site.wait("the failover", lambda: list_owners() == {name(standby)})
+            site.wait("the refusal", lambda: _is_refused(lab, third))
             lab.power_on([owner])
         if list_owners() != {name(owner)}:
             event.problems.append(f"the data is on {list_owners()}")
     yield event
     site.wait("a complete standby", lambda: "is current" in describe_group())
+
+
+def _is_refused(lab, via):
+    results = (one for volume in lab.get("/swarm-agent/volumes", via) for one in volume["Results"])
+    return any(one["Kind"] == "failover" and "cannot be pulled" in one.get("Error", "") for one in results)
 
 
 def _has_images(lab, number):

@@ -30,8 +30,6 @@ _STEPS = {
     "sync": "copying the rest and verifying",
     "activate": "activating",
     "start": "waiting for the task",
-    "compare": "checking that nothing was written",
-    "compare-source": "checking the copy on the source",
     "return": "returning to the source",
     "backup": "backing up",
     "repair": "repairing the repository",

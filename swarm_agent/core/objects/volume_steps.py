@@ -18,8 +18,6 @@ either side, so it must be idempotent. Success is reported only once the result 
     ``snapshot`` into the pool. ``final``: the writer has stopped; compare content.
 ``seal``
     Fail if any running container can write to the volume. A missing volume is no error.
-``compare``
-    Like ``seal``, and fail unless the volume is unchanged since ``snapshot``.
 ``stage``
     Copy the Docker volume into the staging directory of this node's pool. ``final``: as
     for ``pull``.

@@ -31,7 +31,6 @@ def hand_over(
     *,
     is_complete: bool,
     snapshot: int | None = None,
-    is_swap: bool = False,
     replicated_at: int = 0,
     displaced: KeptCopy | None = None,
 ) -> ManagedVolume:
@@ -41,7 +40,6 @@ def hand_over(
     that it has all of its writes. ``displaced``: other data that the new owner has renamed.
 
     ``snapshot`` is the one that the new data continues from; without it, no standby stays current.
-    ``is_swap``: the former owner becomes a standby even if the new one was none.
     ``replicated_at``: from when the interval of the first replication to the former owner counts.
     """
     kept = keep_copy(volume, volume.owner, volume.id, "moved" if is_complete else "diverged", now).copies
@@ -55,7 +53,7 @@ def hand_over(
         epoch=volume.epoch + 1,
         lost_at=0,
         copies=tuple(others),
-        standbys=_list_next_standbys(view, volume, node_id, snapshot, replicated_at, is_swap=is_swap),
+        standbys=_list_next_standbys(view, volume, node_id, snapshot, replicated_at),
         operations=(),
     )
     return (
@@ -64,13 +62,7 @@ def hand_over(
 
 
 def _list_next_standbys(
-    view: View,
-    volume: ManagedVolume,
-    node_id: str,
-    snapshot: int | None,
-    replicated_at: int,
-    *,
-    is_swap: bool,
+    view: View, volume: ManagedVolume, node_id: str, snapshot: int | None, replicated_at: int
 ) -> tuple[VolumeStandby, ...]:
     """Return the standbys of the next epoch.
 
@@ -85,7 +77,7 @@ def _list_next_standbys(
         for standby in volume.standbys
         if standby.node_id != node_id
     ]
-    if snapshot and (is_swap or len(standbys) < len(volume.standbys)):
+    if snapshot and len(standbys) < len(volume.standbys):
         own = 0 if owners.is_rewound(view, volume) else snapshot
         standbys.append(
             VolumeStandby(node_id=volume.owner, snapshot=own, epoch=epoch, attempted_at=replicated_at)

@@ -19,7 +19,7 @@ from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import outside_data
 from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.operations import Member
-from swarm_agent.data.engine.steps import TRANSFERS, compute_deadline, get_rule
+from swarm_agent.data.engine.steps import TRANSFERS, compute_deadline, find_retired, get_rule
 from swarm_agent.data.failover import standby_pools
 from swarm_agent.data.map import managed
 
@@ -123,6 +123,8 @@ class OperationKind:
         """Return why the operation has to be abandoned; "" if it can continue."""
         if operation.error:
             return operation.error
+        if step := find_retired(operation):
+            return f"an earlier release began this operation, and its step {step} no longer exists"
         if operations.is_irrevocable(volume, operation) and view.nodes.get(volume.owner) is not None:
             return ""
         is_overdue = operations.get_deadline(view, volume, operation) <= now
@@ -139,8 +141,6 @@ class OperationKind:
         needed = [operation.target]
         if not {"seal", *TRANSFERS}.isdisjoint(operation.steps):
             needed.append(volume.owner)
-        if "compare-source" in operation.steps:
-            needed.append(operation.source)
         for node_id in needed:
             if lost_node(view.nodes.get(node_id)):
                 return f"{operation.steps[0]}: node {managed.get_hostname(view, node_id)} is unavailable"

@@ -20,9 +20,7 @@ Member = tuple[ManagedVolume, VolumeOperation]
 
 def get_executor(volume: ManagedVolume, operation: VolumeOperation) -> str:
     """The node whose report completes the current step."""
-    return {"target": operation.target, "source": operation.source}.get(
-        get_rule(operation).executor, volume.owner
-    )
+    return operation.target if get_rule(operation).executor == "target" else volume.owner
 
 
 def make_step_id(volume: ManagedVolume, operation: VolumeOperation) -> str:

@@ -15,7 +15,7 @@ SLOWEST_RATE = 5_000_000  # bytes per second
 
 
 class StepRule(NamedTuple):
-    executor: Literal["owner", "target", "source", "leader"]
+    executor: Literal["owner", "target", "leader"]
     hold: Literal["begins", "unchanged", "ends"]  # a hold keeps every task off the volume
     timeout: int
     installs: bool = False  # it replaces the executor's data, which cannot be undone if that is the owner
@@ -36,8 +36,6 @@ RULES = {
     "adopt": StepRule("target", "unchanged", 3 * MINUTE, installs=True),
     "reattach": StepRule("target", "unchanged", 3 * MINUTE),
     "start": StepRule("leader", "ends", 10 * MINUTE),
-    "compare": StepRule("owner", "unchanged", 3 * MINUTE),
-    "compare-source": StepRule("source", "unchanged", 3 * MINUTE),
     "return": StepRule("leader", "unchanged", 3 * MINUTE),
     "backup": StepRule("target", "unchanged", 3 * MINUTE),
     "repair": StepRule("target", "unchanged", HOUR, renewable=True),
@@ -49,8 +47,16 @@ RULES = {
 }
 
 
+_RETIRED = StepRule("leader", "unchanged", 0)  # no node gets it, and the controller ends its operation
+
+
 def get_rule(operation: VolumeOperation) -> StepRule:
-    return RULES[operation.steps[0]]
+    return RULES.get(operation.steps[0], _RETIRED)
+
+
+def find_retired(operation: VolumeOperation) -> str:
+    """Return a remaining step that only an earlier release had, or ""."""
+    return next((step for step in operation.steps if step not in RULES), "")
 
 
 def compute_deadline(operation: VolumeOperation, now: int) -> int:

@@ -7,9 +7,10 @@ With ``failover: auto``, the first rule that applies decides:
 2. A writer may still run, on a reachable owner or without a lease. It is never stopped automatically.
 3. No reachable standby has a snapshot: the failover is refused when it is due, which is stored as its result.
 4. Every standby lacks more than ``max-loss``: likewise.
-5. After a clean shutdown, the failover begins at once if it loses nothing, ``on-drain`` is not ``wait``, the
-   standby can run the tasks and has their images and host paths, and the other managers have a quorum.
-6. Otherwise it begins once the owner has been down or broken for the grace period.
+5. The service could not run on any of the others, or would leave data behind (``readiness``): likewise.
+6. After a clean shutdown, the failover begins at once if it loses nothing, ``on-drain`` is not ``wait``, the
+   standby has confirmed its images and host paths, and the other managers have a quorum.
+7. Otherwise it begins once the owner has been down or broken for the grace period.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
-from swarm_agent.data.failover import leasing, owners, standby_ranking, writes
+from swarm_agent.data.failover import leasing, owners, readiness, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed
 
 QUIET = 10 * SECOND  # after a broken owner's writers have ended: time for a restart, or a last snapshot
@@ -105,9 +106,11 @@ def _find_refusal(view: View, volume: ManagedVolume, policy: VolumePolicy, outag
     standbys = managed.list_promotable(view, volume)
     if not standbys:
         return "no reachable standby has a snapshot"
-    if writes.estimate_loss(view, volume, standbys[0], outage.since) > policy.max_loss:
+    within = [s for s in standbys if writes.estimate_loss(view, volume, s, outage.since) <= policy.max_loss]
+    if not within:
         return f"a failover would exceed max-loss ({duration_text(policy.max_loss)})"
-    return ""
+    wait = readiness.describe_wait(view, volume, within)
+    return wait and f"its automatic failover waits, because {wait}"
 
 
 def describe_unleased(view: View, volume: ManagedVolume) -> str:
@@ -137,6 +140,7 @@ def _skips_grace_period(
     return (
         all(writes.is_final(view, one, ranked[0].snapshot) for one in managed.list_unit(view, volume))
         and standby_ranking.find_group_misfit(view, usage, volume.id, node) is None
+        and not readiness.describe_directory(view, volume)
         and _keeps_quorum(view)
     )
 

@@ -18,7 +18,7 @@ from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolu
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.data.departures.losses import format_time
-from swarm_agent.data.failover import rules, standby_ranking, writes
+from swarm_agent.data.failover import readiness, rules, writes
 from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.operations import advice
@@ -31,7 +31,6 @@ class DueFailover(NamedTuple):
     delay: int
     loss: int
     emptied: tuple[str, ...]
-    misfit: str = ""  # why a task of the group cannot run on that host
 
     def describe(self) -> str:
         """Return the predicate of a sentence about the data."""
@@ -122,11 +121,10 @@ def find_due(view: View, group: Iterable[ManagedVolume], now: int) -> DueFailove
     emptied = tuple(one.id for one in followers.list_emptied(view, volume))
     if operation := get_running_failover(volume):
         return DueFailover(managed.get_hostname(view, operation.target), 0, operation.loss, emptied)
-    standby, verdict = standby_ranking.rank_standbys(view, volume)[0], rules.judge(view, volume)
+    standby, verdict = readiness.rank_for_policy(view, volume)[0], rules.judge(view, volume)
     delay = max(0, verdict.due - now) if verdict and not verdict.is_immediate else 0
     loss = writes.estimate_loss(view, volume, standby, now)
-    misfit = advice.describe_misfit(view, volume, standby)
-    return DueFailover(managed.get_hostname(view, standby.node_id), delay, loss, emptied, misfit)
+    return DueFailover(managed.get_hostname(view, standby.node_id), delay, loss, emptied)
 
 
 def _find_kept(volume: ManagedVolume) -> KeptCopy | None:

@@ -27,11 +27,17 @@ from swarm_agent.data.backups.control import schedule as backup_schedule
 from swarm_agent.data.backups.methods.instant_limits import describe_approach
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.engine import operations
-from swarm_agent.data.failover import leasing, owners, standby_needs
+from swarm_agent.data.failover import leasing, owners, readiness, standby_needs
 from swarm_agent.data.findings import failovers
 from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.operations import advice, former_owners
 from swarm_agent.status.findings import CODES, Finding, finding
+
+_WAITS = "an automatic failover would wait, because"
+_DIRECTORY_REMEDY = (
+    "turn the host path into a named volume, or mount it with :ro. If the service can start without its "
+    "files, list it as false under x-swarm-standbys, or in the label swarm-agent.no-standby"
+)
 
 
 class ReplicationGap(NamedTuple):
@@ -40,6 +46,7 @@ class ReplicationGap(NamedTuple):
     text: str
     is_first: bool = False  # a standby awaits its first snapshot
     remedy: str = ""  # if the pools are not the cause
+    is_current: bool = False  # the standbys have all that they can have
 
 
 def list_written(view: View, service: Service) -> list[ManagedVolume]:
@@ -143,6 +150,8 @@ def list_group_gaps(
     gaps = [gap for volume in members for gap in _list_replication_gaps(view, volume, policy, now)]
     if unleased := next(filter(None, (leasing.describe_unleased(view, volume) for volume in members)), ""):
         gaps.append(ReplicationGap(f"it cannot fail over by itself, as {unleased}"))
+    if members and policy.failover == "auto" and (left := readiness.describe_directory(view, members[0])):
+        gaps.append(ReplicationGap(f"{_WAITS} {left}", remedy=_DIRECTORY_REMEDY, is_current=True))
     managers = standby_needs.count_managers(view.nodes.all())
     if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
         text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
@@ -444,5 +453,11 @@ def _list_replication_gaps(
             yield ReplicationGap(
                 f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"
             )
-        elif misfit := advice.describe_misfit(view, volume, standby):
-            yield ReplicationGap(f"after a failover, {misfit}", remedy=f"provide what is missing on {host}")
+        elif lack := readiness.describe_lack(view, volume, standby):
+            waits = policy.failover == "auto" and _lack_all(view, volume)
+            text = f"{_WAITS} {lack}" if waits else f"after a failover, {lack}"
+            yield ReplicationGap(text, remedy=f"provide what is missing on {host}")
+
+
+def _lack_all(view: View, volume: ManagedVolume) -> bool:
+    return all(readiness.describe_lack(view, volume, one) for one in managed.list_promotable(view, volume))

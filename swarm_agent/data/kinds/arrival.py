@@ -24,10 +24,7 @@ def list_writer_tasks(view: View, volume: ManagedVolume) -> list[Task]:
 
 
 def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[Task]:
-    tasks = list_writer_tasks(view, volume)
-    if operation.kind == "failover":  # its first task has been waiting since the outage began
-        return [task for task in tasks if task.updated_at >= operation.started_at]
-    return [task for task in tasks if task.created_at >= operation.started_at]
+    return [task for task in list_writer_tasks(view, volume) if task.created_at >= operation.started_at]
 
 
 def has_arrived(view: View, volume: ManagedVolume) -> bool:
@@ -73,10 +70,10 @@ def can_return(view: View, volume: ManagedVolume, operation: VolumeOperation) ->
     source = view.nodes.get(operation.source)
     kept = any((c.node_id, c.name, c.reason) == (operation.source, volume.id, "moved") for c in volume.copies)
     is_back = not lost_node(source) and has_copy(source, volume.id)
-    return kept and is_back and not is_used(view, volume, operation)
+    return kept and is_back and not _is_used(view, volume, operation)
 
 
-def is_used(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+def _is_used(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
     """Return whether a writer is known to have started on the owner since an operation brought it there."""
     used = any(
         task.status.started_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)

@@ -3,13 +3,13 @@
 ``data.failover.rules`` decides whether there is an outage, and when an automatic failover begins.
 
 1. The plan chooses the best standby. It refuses a larger loss than the accepted one, and an owner whose
-   tasks may still write.
-2. ``stop`` holds the group's tasks, and waits until those on the owner have ended or are fenced.
-3. ``activate`` has the standby install the snapshot. A volume that has opted out of standbys starts empty.
-4. The standby becomes the owner in one write. Every copy that may have later writes is kept as diverged.
+   tasks may still write. An automatic one also refuses whatever ``data.failover.readiness`` waits for.
+2. An automatic failover begins with ``image``, because the standby's report can be an hour old.
+3. ``stop`` waits until the group's tasks on the owner have ended or are fenced. They are held from the start.
+4. ``activate`` has the standby install the snapshot. A volume that has opted out of standbys starts empty.
+5. The standby becomes the owner in one write. Every copy that may have later writes is kept as diverged.
 
-If the owner is back before that write, the data stays there. The failover does not wait for its tasks: if
-they cannot start and no write was lost, ``undo`` takes the data back.
+If the owner is back before that write, the data stays there. The failover does not wait for its tasks.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import replacements
 from swarm_agent.data.departures import finality
@@ -32,8 +33,8 @@ from swarm_agent.data.engine.copies import find_displaced, keep_remains, mark_di
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.engine.planning import OperationPlanner
-from swarm_agent.data.failover import rules, standby_ranking, writes
-from swarm_agent.data.map import followers, managed
+from swarm_agent.data.failover import readiness, rules, standby_ranking, writes
+from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.placement import fit
 
 
@@ -62,27 +63,25 @@ def plan_failover(
     for member in unit:
         planner.check_fenced(member, force=force)
     emptied = followers.list_emptied(view, volume)
-    is_lossless = not (loss or emptied or any(writes.may_continue(view, member) for member in unit))
-    may_return = planner.automatic and is_lossless and view.nodes.get(volume.owner) is not None
+    # Without the hold, a writer could start again on a broken owner during the first step.
+    common: dict[str, object] = {"target": target.id, "forced": force, "holds": True}
+    if planner.automatic:
+        common["steps"] = ("image", *FAILOVER.steps)
     promoted = [
         planner.begin(
             FAILOVER,
             member,
-            target=target.id,
-            source=volume.owner if may_return else "",
             former_owner=volume.owner,
             snapshot=standby.snapshot,
             loss=loss,
             may_lose_more=writes.may_continue(view, member),
-            forced=force,
             existing="replace" if planning.classify_existing(member, target) == "replace" else "keep",
+            **common,
         )
         for member in unit
     ]
     # without a snapshot, the target installs an empty volume
-    return promoted + [
-        planner.begin(FAILOVER, other, target=target.id, forced=force, existing="keep") for other in emptied
-    ]
+    return promoted + [planner.begin(FAILOVER, other, existing="keep", **common) for other in emptied]
 
 
 def _choose_standby(
@@ -93,9 +92,12 @@ def _choose_standby(
     max_loss: int,
 ) -> VolumeStandby:
     view = planner.view
-    for standby in standby_ranking.rank_standbys(
-        view, volume, planner.usage, max_loss=max_loss, now=planner.now
-    ):
+    ranked = standby_ranking.rank_standbys(view, volume, planner.usage, max_loss=max_loss, now=planner.now)
+    if planner.automatic:
+        within = (one for one in ranked if writes.estimate_loss(view, volume, one, planner.now) <= max_loss)
+        ready = (one for one in within if not _find_misfit(planner, volume, planner.usage.rows[one.node_id]))
+        node_id = node_id or next((one.node_id for one in ready), "")
+    for standby in ranked:
         if node_id in ("", standby.node_id):
             return standby
     where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
@@ -103,10 +105,18 @@ def _choose_standby(
     raise FailedPrecondition(f"volume {volume.id} has no available standby with a snapshot{whole}{where}")
 
 
+def _find_misfit(planner: OperationPlanner, volume: ManagedVolume, node: Node) -> fit.Misfit | None:
+    """Return what rules a standby out. An image that it has not reported is left to the step ``image``."""
+    least = fit.MisfitKind.UNCHECKED if planner.automatic else fit.MisfitKind.REFUSED
+    misfit = standby_ranking.find_group_misfit(planner.view, planner.usage, volume.id, node)
+    return misfit if misfit is not None and misfit.kind >= least else None
+
+
 def _check_standby(planner: OperationPlanner, volume: ManagedVolume, node: Node) -> None:
     planning.check_tool(node, "btrfs")
-    misfit = standby_ranking.find_group_misfit(planner.view, planner.usage, volume.id, node)
-    if misfit is not None and misfit.kind is fit.MisfitKind.REFUSED:
+    if planner.automatic and (directory := readiness.describe_directory(planner.view, volume)):
+        raise FailedPrecondition(directory)
+    if misfit := _find_misfit(planner, volume, node):
         raise FailedPrecondition(misfit.text)
 
 
@@ -114,6 +124,17 @@ class FailoverKind(OperationKind):
     name = "failover"
     steps = ("stop", "activate")
     waits_for_migrations = False
+
+    def build_step(
+        self, view: View, volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep
+    ) -> VolumeStep:
+        """The step ``image`` asks only for the images of tasks that will start, and refreshes no tag."""
+        if operation.steps[0] != "image":
+            return step
+        services = (user.service for user in data_map.list_users(view, volume.id))
+        needed = {image for one in services if fit.runs_tasks(one) for image in fit.list_images(view, one)}
+        images = {image: logins for image, logins in step.other_images.items() if image in needed}
+        return replace(step, image="", logins=(), writer=None, other_images=images)
 
     def find_obstacle(self, view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
         if all(rules.is_owner_back(view, member) for member, _ in operations.list_group(view, volume)):
@@ -154,9 +175,11 @@ class FailoverKind(OperationKind):
     def record_failure(
         self, view: View, volume: ManagedVolume, operation: VolumeOperation, now: int
     ) -> Member:
-        """A standby that could not install its snapshot comes last in the next attempt."""
-        volume = keep_remains(view, volume, operation, now, is_owners_data=True)
-        if operation.steps[0] != "activate":
+        """A standby that has failed in its own step comes last in the next attempt."""
+        step = operation.steps[0]
+        if step != "image":
+            volume = keep_remains(view, volume, operation, now, is_owners_data=True)
+        if step == "stop" or (step == "image" and rules.is_owner_back(view, volume)):
             return volume, operation
         standbys = (
             replace(standby, attempted_at=now, error=operation.error)

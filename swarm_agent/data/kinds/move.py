@@ -14,8 +14,7 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.tasks import get_mounts, lost_node
+from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.labels.options import PREFIX
@@ -23,14 +22,14 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import backups
 from swarm_agent.data.engine import handover, planning
 from swarm_agent.data.engine.copies import find_displaced, keep_remains
 from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.engine.planning import OperationPlanner
+from swarm_agent.data.failover import left_directories
 from swarm_agent.data.kinds import arrival
-from swarm_agent.data.map import data_map, followers, managed, other_copies, task_data
+from swarm_agent.data.map import data_map, followers, managed, other_copies
 
 RETURN = ("stop", "seal", "return")
 _NOT_STARTED = "the task did not start in time"
@@ -92,22 +91,15 @@ def _check_movable(planner: OperationPlanner, volume: ManagedVolume, target: Nod
 
 def _check_directories(view: View, moved: list[ManagedVolume]) -> None:
     """Refuse to take a task off a host directory that it waits for, unless its service has opted it out."""
-    sources = {volume.owner for volume in moved}
-    is_pinned = any(data_map.is_pinned(view, volume) for volume in moved)  # so the task follows its volumes
-    label = "no-standby={}" if is_pinned else "volume-affinity=prefer during the move"
-    for claim in task_data.list_directories(view, [volume.id for volume in moved]):
-        service = slot_volumes.find_service(view, claim)
-        if service is None or claim.current.node_id not in sources:
-            continue
-        mount = get_mounts(view, slot_volumes.sketch_task(service, claim.slot)).get(claim.volume)
-        if mount is None or not slot_volumes.waits_for_data(service, mount):
-            continue
-        if not (is_pinned and backups.has_no_standby(service, claim.volume, mount)):
-            raise FailedPrecondition(
-                f"{claim.service} also writes to host path {claim.volume} on {claim.current.hostname}, which "
-                "cannot move: copy that directory to the other node yourself, and give the service the label "
-                f"{PREFIX}{label.format(claim.volume)}"
-            )
+    if (claim := left_directories.find_left(view, moved)) is None:
+        return
+    is_followed = left_directories.is_followed(view, moved)
+    label = f"no-standby={claim.volume}" if is_followed else "volume-affinity=prefer during the move"
+    raise FailedPrecondition(
+        f"{claim.service} also writes to host path {claim.volume} on {claim.current.hostname}, which cannot "
+        "move: copy that directory to the other node yourself, and give the service the label "
+        f"{PREFIX}{label}"
+    )
 
 
 def _describe_namesake(view: View, name: str, node: Node) -> str:

@@ -7,7 +7,6 @@ from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.store import View
 from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.kind import OperationKind
-from swarm_agent.data.kinds import undo
 from swarm_agent.data.kinds.adopt import ADOPT
 from swarm_agent.data.kinds.backup import BACKUP
 from swarm_agent.data.kinds.failover import FAILOVER
@@ -18,7 +17,6 @@ from swarm_agent.data.kinds.rekey import REKEY
 from swarm_agent.data.kinds.remove import REMOVE
 from swarm_agent.data.kinds.replicate import REPLICATE
 from swarm_agent.data.kinds.restore import RESTORE
-from swarm_agent.data.kinds.undo import UNDO
 
 KINDS = {
     kind.name: kind
@@ -26,15 +24,15 @@ KINDS = {
 }
 
 
-def get_kind(volume: ManagedVolume, operation: VolumeOperation) -> OperationKind:
-    """Return the kind of one of ``volume.operations``, or of its result."""
-    return UNDO if undo.is_return(volume, operation) else KINDS[operation.kind]
+def get_kind(operation: VolumeOperation) -> OperationKind:
+    """Return the kind of a volume's operation, or of its result."""
+    return KINDS[operation.kind]
 
 
 def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
     """Return whether the volume's operation, if it has one, permits a replication to a node."""
     operation = volume.operation
-    return operation is None or get_kind(volume, operation).allows_replication(volume, operation, node_id)
+    return operation is None or get_kind(operation).allows_replication(volume, operation, node_id)
 
 
 def apply_report(
@@ -45,5 +43,5 @@ def apply_report(
         if report.id == operations.make_step_id(volume, operation) and not (
             operation.done or operation.error
         ):
-            return get_kind(volume, operation).apply_report(view, volume, operation, node_id, report, now)
+            return get_kind(operation).apply_report(view, volume, operation, node_id, report, now)
     return volume

@@ -40,7 +40,7 @@ from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.steps import TRANSFERS, get_rule
 from swarm_agent.data.failover import owners, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
-from swarm_agent.data.kinds import table, undo, verify
+from swarm_agent.data.kinds import table, verify
 from swarm_agent.data.kinds.table import get_kind
 from swarm_agent.data.map import data_map, managed, operation_traits
 from swarm_agent.data.map.groups import VolumeUser
@@ -123,7 +123,7 @@ def _build_step(
     retain, protected = _list_needed_snapshots(store, volume, operation, node_id)
     step = VolumeStep(
         id=operations.make_step_id(volume, operation),
-        action="compare" if name == "compare-source" else name,
+        action=name,
         volume=volume.id,
         host_path=managed.find_host_path(store, volume.id),
         epoch=volume.epoch,
@@ -152,7 +152,7 @@ def _build_step(
         step = replace(
             add_credentials(store, step, operation.backup), container=managed.find_container(store, volume)
         )
-    step = get_kind(volume, operation).build_step(store, volume, operation, step)
+    step = get_kind(operation).build_step(store, volume, operation, step)
     return _add_peer(store, volume, operation, step, serves=serves) if step.action in TRANSFERS else step
 
 
@@ -167,7 +167,6 @@ def _list_needed_snapshots(
     protected = {number for other in running for number in (other.snapshot, other.parent)}
     protected |= {copy.snapshot for copy in copies if copy.node_id == node_id}
     retain = protected | {standby.snapshot for member in covered for standby in member.standbys}
-    retain |= {failover.snapshot for failover in map(undo.get_undoable, covered) if failover}
     if is_set:  # a snapshot that the target has kept may be the only common parent
         retain |= {copy.snapshot for copy in copies if copy.node_id == operation.target}
     return tuple(sorted(retain - {0})), tuple(sorted(protected - {0}))
@@ -302,6 +301,8 @@ class VolumeDispatcher(SessionPart):
                 self._wake(operation.target)
             for node_id in self._sessions if volume.lost_at else [c.node_id for c in volume.copies]:
                 self._wake(node_id)  # it may have to be surveyed
+            for standby in volume.standbys if volume.broken_at else ():
+                self._wake(standby.node_id)  # without replications, it would not learn of new host paths
         self._wake_compared(change)
         if change.new is not None and outside_data.find_uninspected(self._store, change.new):
             self._wake(change.new.owner)

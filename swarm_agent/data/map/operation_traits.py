@@ -8,7 +8,7 @@ from swarm_agent.core.objects.volume_steps import VolumeStep
 
 
 def get_move(volume: ManagedVolume) -> VolumeOperation | None:
-    """Return the volume's move in progress, which may be one that undoes a failover."""
+    """Return the volume's move in progress."""
     operation = volume.operation
     return operation if operation and operation.kind == "move" else None
 

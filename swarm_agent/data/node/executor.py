@@ -84,8 +84,6 @@ class VolumeExecutor:
                 await storage.check_stopped(step.volume)
                 if get_traits(step).replaces_data:
                     await storage.check_activatable(step)
-            case "compare":
-                await storage.check_unchanged(step.volume, step.snapshot)
             case "reattach":
                 await storage.prepare_start(step.volume)
                 await storage.locate_in_pool(step.volume)

@@ -6,8 +6,6 @@ import asyncio
 import contextlib
 import os
 import shutil
-import stat
-import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -59,47 +57,6 @@ def is_empty(path: Path) -> bool:
             return next(entries, None) is None
     except FileNotFoundError:
         return True
-
-
-async def is_unchanged(tree: Path, snapshot: Path) -> bool:
-    """Return whether a subvolume still equals the snapshot that it was cloned from or to.
-
-    Both have the same inodes. Every write sets a file's time of change, which no program can set back.
-    """
-    cancelled = threading.Event()
-    try:
-        return await asyncio.to_thread(_compare_trees, tree, snapshot, cancelled)
-    finally:
-        cancelled.set()
-
-
-def _compare_trees(tree: Path, snapshot: Path, cancelled: threading.Event) -> bool:
-    folders = [Path()]
-    while folders:
-        folder = folders.pop()
-        if _describe_inode(tree / folder) != _describe_inode(snapshot / folder):
-            return False
-        unmatched = sum(1 for _ in os.scandir(snapshot / folder))
-        with os.scandir(tree / folder) as entries:
-            for entry in entries:
-                unmatched, name = unmatched - 1, folder / entry.name
-                if entry.is_dir(follow_symlinks=False):
-                    folders.append(name)
-                elif cancelled.is_set() or _describe_inode(tree / name) != _describe_inode(snapshot / name):
-                    return False
-        if unmatched:
-            return False
-    return True
-
-
-def _describe_inode(path: Path) -> tuple[int, ...]:
-    """Leave out a directory's times, which the installation of a subvolume changes."""
-    try:
-        found = path.lstat()
-    except FileNotFoundError:
-        return ()
-    own = () if stat.S_ISDIR(found.st_mode) else (found.st_ino, found.st_size, found.st_ctime_ns)
-    return (found.st_mode, found.st_uid, found.st_gid, *own)
 
 
 def find_folders(folder: Path, name: str, depth: int) -> Iterator[Path]:

@@ -134,13 +134,6 @@ class VolumeStorage:
             writers = [u for u in await self.volumes.list_users(volume) if u.running and u.writable]
             reject_users(volume, [u for u in writers if not (except_tasks and u.is_task)], "stop")
 
-    async def check_unchanged(self, name: str, number: int) -> None:
-        """Fail unless the volume equals one of its snapshots, and no container can write to it."""
-        await self.check_stopped(name)
-        pool = await self.locate_in_pool(name)
-        if not await files.is_unchanged(pool.live, await pool.locate_snapshot(number)):
-            raise VolumeError(f"volume {name} has changed on this node since the failover")
-
     async def check_replaceable(self, step: VolumeStep) -> EngineVolume | None:
         """Return the volume that the step would replace."""
         volume = await self.volumes.find(step.volume)

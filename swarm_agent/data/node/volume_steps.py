@@ -141,7 +141,9 @@ class StepRunner:
         if step.action == "image":
             if step.image:
                 await self._images.ensure(step.image, step.logins)
-            await pull_others(self._images, step)
+            error = next(filter(None, (await pull_others(self._images, step)).values()), None)
+            if error and get_traits(step).needs_images:
+                raise error
             return None
         if step.action in _NEED_CURRENT_DATA or get_traits(step).deletes_copies:
             for name in step.names if step.action == "snapshot" else (step.volume,):

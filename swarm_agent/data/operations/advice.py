@@ -38,7 +38,6 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import (
     KeptCopy,
     ManagedVolume,
-    VolumeOperation,
     VolumeStandby,
 )
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
@@ -46,8 +45,7 @@ from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
 from swarm_agent.data.backups.control import backups, replacements
 from swarm_agent.data.backups.restore import lookups
-from swarm_agent.data.failover import owners, rules, standby_ranking, writes
-from swarm_agent.data.kinds import undo
+from swarm_agent.data.failover import owners, readiness, rules, standby_ranking, writes
 from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser
@@ -197,10 +195,10 @@ def describe_failed_start(view: View, volume: ManagedVolume) -> str:
         revision = view.revisions.get(user.service.revision_id)
         if revision is None or not (cause := _describe_rejection(view, user, owner)):
             continue
-        if failover and revision.created_at <= failover.finished_at and undo.is_latest(volume, failover):
-            remedy = _format_escape(view, volume, view.nodes.all()) or _describe_return(view, failover)
-            failure = _describe_failed_return(volume)
-            return f'volume "{volume.id}" has failed over to {volume.hostname}, but {cause}{failure}{remedy}'
+        is_earlier = failover and revision.created_at <= failover.finished_at
+        if failover and is_earlier and former_owners.is_latest(volume, failover):
+            remedy = _format_escape(view, volume, view.nodes.all())
+            return f'volume "{volume.id}" has failed over to {volume.hostname}, but {cause}{remedy}'
         images = fit.list_images(view, user.service) if decoder.reports_missing_image(cause) else ()
         able = (node for node in view.nodes.all() if all(map(node.description.standby_needs.get, images)))
         if images and (remedy := _format_escape(view, volume, able)):
@@ -222,20 +220,6 @@ def _describe_rejection(view: View, user: VolumeUser, owner: Node) -> str:
         return f"{user.name} cannot start there ({last.status.err})"
     misfit = fit.find_misfit(view, None, [user], owner)
     return misfit.text if misfit and misfit.kind >= MisfitKind.PATH else ""
-
-
-def _describe_failed_return(volume: ManagedVolume) -> str:
-    last = volume.results.get("move")
-    return (
-        f", and its return has failed ({last.error.split(';')[0]})"
-        if last and undo.is_return(volume, last)
-        else ""
-    )
-
-
-def _describe_return(view: View, failover: VolumeOperation) -> str:
-    source = managed.get_hostname(view, failover.source) if failover.source else ""
-    return source and f"; it returns to {source} once that node can run the tasks"
 
 
 def _format_escape(view: View, volume: ManagedVolume, nodes: Iterable[Node]) -> str:
@@ -397,7 +381,10 @@ def _format_restore_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[s
     return run, " --force" if any(managed.find_last_standbys(view, one) for one in volumes) else force
 
 
-def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int = 0) -> str:
+def _format_failover(
+    view: View, volume: ManagedVolume, standby: VolumeStandby, now: int = 0, known: str = ""
+) -> str:
+    """``known``: the text before the command, whose lacks are not repeated."""
     policy = data_map.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
     will_be_fenced = is_automatic and not rules.describe_unleased(view, volume)
@@ -411,8 +398,8 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose {lost}{more}{emptied}, "
         f"{run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
     )
-    if misfit := describe_misfit(view, volume, standby):
-        text += f" (but {misfit})"
+    if lacks := [one for one in _list_lacks(view, volume, standby) if one not in known]:
+        text += f" (but {', and '.join(lacks)})"
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
     is_offered = former_owners.find_newer(view, volume, standby.snapshot)
     if newer and newer.reason == "diverged" and not (newer.may_be_older or is_offered):
@@ -420,18 +407,16 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
     return text
 
 
-def describe_misfit(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
-    """Return what a standby is known to lack for the tasks of the volume's group, or ""."""
-    if (node := view.nodes.get(standby.node_id)) is None:
-        return ""
-    usage = fit.compute_usage(view, node.id) if takes_tasks(node) else None  # maintenance is no lack
-    misfit = standby_ranking.find_group_misfit(view, usage, volume.id, node)
-    return misfit.text if misfit and misfit.kind > MisfitKind.UNCHECKED else ""
+def _list_lacks(view: View, volume: ManagedVolume, standby: VolumeStandby) -> list[str]:
+    lacks = (readiness.describe_lack(view, volume, standby), readiness.describe_directory(view, volume))
+    return list(filter(None, lacks))
 
 
 def _format_standbys(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int) -> str:
-    verdict, text = rules.judge(view, volume), _format_failover(view, volume, standby, now)
-    if verdict is not None and (obstacle := verdict.obstacle or _describe_setback(view, volume)):
+    verdict = rules.judge(view, volume)
+    obstacle = (verdict.obstacle or _describe_setback(view, volume)) if verdict else ""
+    text = _format_failover(view, volume, standby, now, obstacle)
+    if obstacle:
         return f"{obstacle}; {text}"
     if verdict is None or not verdict.due:
         return text

@@ -15,7 +15,6 @@ from __future__ import annotations
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.store import View
-from swarm_agent.data.kinds import undo
 from swarm_agent.data.map import data_map, other_copies
 
 
@@ -27,7 +26,7 @@ def find_newer(view: View, volume: ManagedVolume, snapshot: int) -> KeptCopy | N
 def find_unsent(view: View, volume: ManagedVolume, snapshot: int = 0) -> KeptCopy | None:
     """Apply rules 1 to 3. ``snapshot``: that of a standby, if the alternative is not the owner's data."""
     last = volume.results.get("failover")
-    if last is None or not undo.is_latest(volume, last):
+    if last is None or not is_latest(volume, last):
         return None
     members = [view.volumes.get(name) for name in data_map.list_group(view, volume.id)]
     group = [
@@ -43,6 +42,13 @@ def find_unsent(view: View, volume: ManagedVolume, snapshot: int = 0) -> KeptCop
         if not (_find_copy(view, one, result, node_id) and (is_before or _is_unused(view, one, result))):
             return None
     return _find_copy(view, volume, last, node_id)
+
+
+def is_latest(volume: ManagedVolume, failover: VolumeOperation) -> bool:
+    """Return whether a failover has made the present owner, and nothing has replaced its data since."""
+    others = filter(None, map(volume.results.get, ("move", "adopt", "restore")))
+    is_replaced = any(one.finished_at > failover.finished_at and not one.error for one in others)
+    return not failover.error and volume.owner == failover.target and not is_replaced
 
 
 def _find_moved(view: View, volume: ManagedVolume, snapshot: int) -> KeptCopy | None:
@@ -72,7 +78,7 @@ def _has_lost(failover: VolumeOperation) -> bool:
 
 def _find_copy(view: View, volume: ManagedVolume, failover: VolumeOperation, node_id: str) -> KeptCopy | None:
     copy = other_copies.map_former(volume).get(node_id)
-    is_own = copy is not None and copy.at == failover.finished_at and undo.is_latest(volume, failover)
+    is_own = copy is not None and copy.at == failover.finished_at and is_latest(volume, failover)
     return copy if copy and is_own and _is_intact(view, volume, copy) else None
 
 

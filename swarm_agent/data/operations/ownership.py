@@ -26,7 +26,7 @@ from swarm_agent.data.engine.copies import keep_copy, protect_copies
 from swarm_agent.data.engine.holds import WRITE_GROUP, replace_tasks
 from swarm_agent.data.engine.operations import Member
 from swarm_agent.data.failover import leasing, owners, standby_pools, writes
-from swarm_agent.data.kinds import replicate, undo, verify
+from swarm_agent.data.kinds import replicate, verify
 from swarm_agent.data.kinds.move import has_moved
 from swarm_agent.data.kinds.switch import switch_copy
 from swarm_agent.data.kinds.table import get_kind
@@ -161,7 +161,7 @@ def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
 
 def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member]) -> bool:
     """Make at most one change to the record; returns whether there was one."""
-    if volume.operation and lockstep.advance(tx, get_kind(volume, volume.operation), group):
+    if volume.operation and lockstep.advance(tx, get_kind(volume.operation), group):
         return True
     if volume.operation is None and _is_obsolete(tx, volume):
         tx.delete(volume)
@@ -173,7 +173,6 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         if node_id := task_data.find_successor(store, changed):
             changed = switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
-        changed = undo.forget_source(store, changed)
     if volume.operation is None or has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):

@@ -4,10 +4,10 @@ Moves, failovers, departures, the choice of standbys and all messages about them
 
 1. A node that the scheduler refuses gets neither a move nor a failover, and is replaced as a standby.
 2. A node that lacks a host path which another node has gets no move, and does not become a standby.
-3. Any missing image or host path lowers a node's rank, and a clean shutdown then keeps the grace period.
-   For a failover, so does one that the standby has not confirmed yet.
+3. Any missing image or host path lowers a node's rank, and makes an automatic failover wait.
+   For a failover, one that the standby has not confirmed yet lowers its rank too.
 
-A failover is not refused for a path or an image, because an outage of a registry would then leave no standby.
+A standby is not replaced for a path or an image, because an outage of a registry would then leave none.
 """
 
 from __future__ import annotations
@@ -43,11 +43,12 @@ from swarm_agent.data.placement.host_paths import build_filter, replace_filter
 class MisfitKind(enum.IntEnum):
     """Why a node cannot run a group's tasks, from the mildest reason to the gravest."""
 
-    UNCHECKED = 1  # the node has not reported an image or a host path yet
-    IMAGE = 2  # the node, a standby, cannot pull it
-    PATH = 3  # the node lacks a host path, and the scheduler knows no better one
-    PATH_ELSEWHERE = 4  # another node has it
-    REFUSED = 5  # any other filter of the scheduler rejects the node
+    UNPULLED = 1  # the node has not reported an image yet
+    UNCHECKED = 2  # nor a host path
+    IMAGE = 3  # the node, a standby, cannot pull it
+    PATH = 4  # the node lacks a host path, and the scheduler knows no better one
+    PATH_ELSEWHERE = 5  # another node has it
+    REFUSED = 6  # any other filter of the scheduler rejects the node
 
 
 class Misfit(NamedTuple):
@@ -106,6 +107,12 @@ def compute_usage(view: View, node_id: str) -> ClusterUsage:
             usage.book_change(None, revision)
             usage.book_change(None, task)
     return usage
+
+
+def runs_tasks(service: Service) -> bool:
+    """Return whether the service has replicas that would start beside their data on another node."""
+    spec = service.spec
+    return not service.stopped_at and defaults.is_replicated(spec) and bool(defaults.replicas(spec))
 
 
 def list_images(view: View, service: Service) -> list[str]:
@@ -192,18 +199,18 @@ def _list_lacks(
         kind = MisfitKind.UNCHECKED if paths.is_checking else MisfitKind.PATH
         is_elsewhere = paths.nodes and not _is_assigned(view, user, node)
         yield MisfitKind.PATH_ELSEWHERE if is_elsewhere else kind, paths.explain(1)
-    if service.stopped_at or not defaults.is_replicated(service.spec) or not defaults.replicas(service.spec):
+    if not runs_tasks(service):
         return
     known, is_asked = node.description.standby_needs, _is_asked(view, user, node)
-    for kind, noun, lack, names in (
-        (MisfitKind.PATH, "host path", "is missing", list_plain_binds(service)),
-        (MisfitKind.IMAGE, "image", "cannot be pulled", list_images(view, service)),
+    for kind, unknown, noun, lack, names in (
+        (MisfitKind.PATH, MisfitKind.UNCHECKED, "host path", "is missing", list_plain_binds(service)),
+        (MisfitKind.IMAGE, MisfitKind.UNPULLED, "image", "cannot be pulled", list_images(view, service)),
     ):
         for name in names:
             if known.get(name) is False:
                 yield kind, f"{noun} {name} {lack} there"
             elif is_asked and name not in known:
-                yield MisfitKind.UNCHECKED, f"the node has not confirmed {noun} {name} yet"
+                yield unknown, f"the node has not confirmed {noun} {name} yet"
 
 
 def _is_asked(view: View, user: VolumeUser, node: Node) -> bool:

@@ -6,7 +6,6 @@
    With ``standby-group``, so is one that is paused or has no room for the tasks. A missing image or host
    path replaces none.
 4. Of more standbys than are wanted, those stay that lack no image or host path, and then the earlier ones.
-   After an undone failover, the node that could not start the tasks is the last one.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ from swarm_agent.data.engine.kind import OperationKind
 from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.engine.steps import RETRY, compute_retry_delay
 from swarm_agent.data.failover import owners, rules
-from swarm_agent.data.kinds import undo, verify
+from swarm_agent.data.kinds import verify
 from swarm_agent.data.kinds.adopt import ADOPT, plan_adoption, plan_reattachment
 from swarm_agent.data.kinds.backup import BACKUP, list_backed_up, plan_backup
 from swarm_agent.data.kinds.failover import FAILOVER, plan_failover
@@ -41,7 +41,7 @@ _Plan = Callable[[OperationPlanner, ManagedVolume], list[ManagedVolume]]
 
 def _compute_delay(volume: ManagedVolume, last: VolumeOperation) -> int:
     """The time before a failed operation is tried again. It doubles with each failure, up to a limit."""
-    has_interrupted = get_kind(volume, last).has_interrupted(volume, last)
+    has_interrupted = get_kind(last).has_interrupted(volume, last)
     first = RETRY_AFTER_STOP if has_interrupted or last.error == operations.CANCELLED else RETRY
     return compute_retry_delay(last.failures, first)
 
@@ -114,7 +114,7 @@ class VolumePolicyPass:
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting
-        parts = [self._reattach, self._fail_over, self._undo_failover, self._evacuate, self._adopt]
+        parts = [self._reattach, self._fail_over, self._evacuate, self._adopt]
         if not rehearsal.is_active(view):
             parts += [self._back_up_first, self._back_up, self._repair, self._rekey, self._verify]
         for part in parts:
@@ -167,14 +167,6 @@ class VolumePolicyPass:
             self._start(FAILOVER, partial(plan_failover, node_id="", max_loss=self._policy.max_loss))
         elif verdict.is_immediate:
             self._start(FAILOVER, partial(plan_failover, node_id="", max_loss=0))
-
-    def _undo_failover(self) -> None:
-        tx = self._tx
-        if self._policy.failover == "auto" and (deadline := undo.find_deadline(self._volume)):
-            self._is_due(deadline)
-            if self._is_due(undo.find_retry_time(self._volume)):
-                for member in undo.plan_undo(tx.view, tx.usage, self._volume, tx.now):
-                    tx.put(member)
 
     def _evacuate(self) -> None:
         volume = self._volume

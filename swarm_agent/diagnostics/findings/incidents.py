@@ -240,8 +240,7 @@ class _Narrator:
         users = {user.service.id for user in data_map.list_group_users(view, [one.id for one in lost])}
         is_host = cause.code != _UNAVAILABLE
         starting, pending = self._sort_others([one for one in down if is_host and one.id not in users])
-        misfits = [f"after the failover, {one.misfit}" for one in due.values() if one.misfit]
-        steps = _format_due(due) + misfits
+        steps = _format_due(due)
         steps += [f"the data of {_join(list(stuck))} stays unavailable until you act"] if stuck else []
         bound = [one.spec.name or "" for one in down if one.spec.name in pending and self._awaits_data(one)]
         unfit = [name for name in pending if name not in bound]
@@ -255,9 +254,7 @@ class _Narrator:
         others = [one for one in found if one is not cause and not (lost and one.code == _UNAVAILABLE)]
         others = [one for one in others if one.code not in _OUTAGE_CODES or one.service not in names]
         others += (one for one in indirect if one.code != dependents.UNAVAILABLE)
-        remedies = self._list_remedies(
-            cause, list(stuck.values()), is_due=bool(due) and not (pending or misfits)
-        )
+        remedies = self._list_remedies(cause, list(stuck.values()), is_due=bool(due) and not pending)
         return {
             "Cause": [self._locate(lost[0])] if cause.code == _UNAVAILABLE and lost else [],
             "Down": _format_down(view, down, indirect),

@@ -20,7 +20,6 @@ from swarm_agent.core.objects.stored.notification_records import MessageKind
 from swarm_agent.core.objects.stored.volume_records import VolumeOperation
 from swarm_agent.core.store import Store
 from swarm_agent.data.departures.losses import format_time
-from swarm_agent.data.kinds import undo
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.stacks.deployments import service_state
 
@@ -52,7 +51,6 @@ def list_events(store: Store, findings: Iterable[Finding], now: int) -> Iterator
             failovers.setdefault(result.id, {})[volume.id] = result
     for id_, results in failovers.items():
         yield _describe_failover(store, id_, results)
-        yield from _describe_undoing(store, id_, list(results))
         if serving := _list_serving(store, results, now):
             headline = f"{', '.join(serving)}, after the failover of {', '.join(results)}"
             yield SwarmEvent(f"return {id_}", "success", "Running again", headline)
@@ -76,14 +74,6 @@ def _describe_failover(store: Store, id_: str, results: dict[str, VolumeOperatio
         headline += f", and all data of {emptied} (no standby)"
     kind: MessageKind = "warning" if result.loss or emptied else "info"
     return SwarmEvent(f"failover {id_}", kind, "Failover", headline, tuple(details))
-
-
-def _describe_undoing(store: Store, id_: str, names: list[str]) -> Iterator[SwarmEvent]:
-    volume = store.volumes.get(names[0])
-    if volume and (move := volume.results.get("move")) and undo.is_return(volume, move) and not move.error:
-        host, former = (managed.get_hostname(store, one) for one in (move.target, move.source))
-        headline = f"{host} has {', '.join(names)} again, because the tasks could not start on {former}"
-        yield SwarmEvent(f"undone {id_}", "info", "Undone", headline, ("No write was lost.",))
 
 
 def _list_serving(store: Store, volumes: Iterable[str], now: int) -> list[str]:

@@ -153,7 +153,8 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
     records = list(filter(None, map(view.volumes.get, group.volumes)))
     current = managed.list_current_standbys(view, records[0]) if records else []
     hosts = [managed.get_hostname(view, standby.node_id) for standby in current]
-    gaps = list_group_gaps(view, records, group.policy, now)
+    found = list_group_gaps(view, records, group.policy, now)
+    gaps = [gap for gap in found if not gap.is_current]
     waiting: list[str] = []
     if any(volume.lost_at or is_broken(view, volume) for volume in records):
         remedy = _describe_failover(view, records, now)
@@ -173,6 +174,7 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
         text = "; ".join(
             f"standby {h} is current, {age} s behind" for h, age in zip(hosts, ages, strict=True)
         )
+        text += "".join(f", but {gap.text}" for gap in found)
     text = f"{join_names(group.volumes)}{f' on {host}' if host else ''}: {text}"
     return StandbyGroupState(
         volumes=group.volumes, node=host, standbys=hosts, state=state, text=text, waiting=waiting
@@ -263,7 +265,7 @@ def _list_paths(services: Sequence[Service]) -> Iterator[tuple[str, bool]]:
             path = mount.source or ""
             if not mount.read_only and not backup_scope.is_system_path(path):
                 is_declared = backups.has_no_standby(service, path, mount)
-                remedy = "" if is_declared else ": use a named volume"
+                remedy = "" if is_declared else ", and an automatic failover waits for it: use a named volume"
                 yield (
                     f"host path {path} has no standby, so its data is lost with its server{remedy}",
                     is_declared,

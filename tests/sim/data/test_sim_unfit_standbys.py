@@ -1,12 +1,14 @@
-"""A standby lacks an image or a host path: the data waits for its owner, or returns to it."""
+"""A standby lacks an image or a host path: the data waits for its owner, unless a user fails it over."""
 
 import asyncio
 
 import pytest
 
-from swarm_agent.data.engine.steps import RETRY
+from devtools.released import LAST_0_13
+from tests.lib.released_state import load_fixture, resume_swarm
 from tests.lib.sim_cluster import simulation
-from tests.lib.sim_volumes import Row, SimVolumes
+from tests.lib.sim_project import open_project
+from tests.lib.sim_volumes import SimVolumes
 
 slow = pytest.mark.slow
 GRACE_S = 20
@@ -67,9 +69,24 @@ class UnfitSite(SimVolumes):
         for name in names or SERVICES:
             del host.engine.registry[SERVICES[name][0]], host.engine.images[SERVICES[name][0]]
 
-    async def fail_over(self, owner, standby):
-        await owner.shut_down()
+    async def fail_over(self, standby):
+        """Fail over by hand, as soon as the lost owner is fenced."""
+        await self.until(
+            lambda: self.record.lost_at and self.cluster.store.nodes.get(self.record.owner).status.fenced
+        )
+        await self.cluster.api("POST", "/swarm-agent/volumes/data/failover", {"AcceptLoss": "2m"})
         await self.until(lambda: self.record.hostname == standby.name)
+
+    async def let_lack(self, standby, lack):
+        """Return the words with which findings name what the standby has then reported."""
+        if lack == "image":
+            self.remove_images(standby, "web")
+            await standby.stop()
+            standby.start()
+        else:
+            standby.paths.clear()
+        await asyncio.sleep(18)
+        return "image web:2 cannot be pulled" if lack == "image" else "host path /etc/site is missing"
 
     async def assert_stays(self, standby):
         await asyncio.sleep(30)
@@ -90,14 +107,7 @@ def play(story):
 @pytest.mark.parametrize("lack", ["image", pytest.param("path", marks=slow)])
 def test_reboot_waits_for_the_owner_if_the_standby_lacks_something(lack):
     async def story(site, owner, standby):
-        if lack == "image":
-            site.remove_images(standby, "web")
-            await standby.stop()
-            standby.start()
-        else:
-            standby.paths.clear()
-        await asyncio.sleep(18)
-        named = "image web:2 cannot be pulled" if lack == "image" else "host path /etc/site is missing"
+        named = await site.let_lack(standby, lack)
         assert named in await site.read_findings("VOLUME_REPLICATION_DEGRADED")
         await owner.shut_down()
         await asyncio.sleep(5)
@@ -132,90 +142,55 @@ def test_standby_without_room_is_reported_before_an_outage():
     play(story)
 
 
-@pytest.mark.parametrize("away_s", [5, pytest.param(620, marks=slow)])
-def test_failover_that_cannot_start_is_undone(away_s):
+@pytest.mark.parametrize("lack", ["image", pytest.param("path", marks=slow)])
+def test_power_cut_loses_no_write_if_the_standby_lacks_something(lack):
     async def story(site, owner, standby):
-        site.remove_images(standby)
-        await site.fail_over(owner, standby)
-        await asyncio.sleep(away_s)
-        assert f"it returns to {owner.name}" in await site.read_findings("VOLUME_UNAVAILABLE")
-        assert "cannot start beside its data" in await site.read_findings("VOLUME_UNAVAILABLE", "Means")
+        named = await site.let_lack(standby, lack)
+        assert "an automatic failover would wait" in await site.read_findings("VOLUME_REPLICATION_DEGRADED")
+        await owner.power_cut()
+        await asyncio.sleep(3 * GRACE_S)
+        advice = await site.read_findings("VOLUME_UNAVAILABLE")
+        assert named in advice
+        assert "swarmctl volume failover data" in advice
         owner.start()
         await site.until(lambda: site.writer == owner.name)
-        assert not site.record.results["move"].error
-        await asyncio.sleep(20)
-        assert not await site.read_findings("VOLUME_COPY_DIVERGED")
-        assert [one.node_id for one in site.record.standbys if not one.error] == [standby.node_id]
+        assert not any(site.lost.values())
 
     play(story)
 
 
-@pytest.mark.parametrize("changed", ["standby", "owner", "older disk"])
-def test_changed_copy_prevents_the_return(changed):
+def test_old_report_does_not_mislead_a_failover_which_begins_once_the_image_is_back():
     async def story(site, owner, standby):
-        image = owner.volumes.copy_disk()
-        site.remove_images(standby)
-        await asyncio.sleep(1)
-        await site.fail_over(owner, standby)
-        if changed == "older disk":
-            owner.volumes.restore_disk(image)
-        else:
-            (standby if changed == "standby" else owner).volumes.read("uploads").append(Row(0, "uploads"))
-        owner.start()
-        await site.assert_stays(standby)
-        advice = await site.read_findings("VOLUME_UNAVAILABLE")
-        assert "its return has failed" in advice
-        assert not site.record.results["failover"].source
-        assert f"swarmctl volume move data {owner.name}" in advice
-
-    play(story)
-
-
-@pytest.mark.parametrize(
-    ("victim", "step"),
-    [
-        ("standby", "compare"),
-        pytest.param("standby", "seal", marks=slow),
-        pytest.param("owner", "compare-source", marks=slow),
-    ],
-)
-def test_interrupted_return_is_tried_again(victim, step):
-    async def story(site, owner, standby):
-        site.remove_images(standby)
-        await site.fail_over(owner, standby)
-        owner.start()
-        await site.until(lambda: site.record.operation and site.record.operation.steps[0] == step)
-        site.cluster.isolate((standby if victim == "standby" else owner).name)
-        await site.until(lambda: "move" in site.record.results)
-        interrupted = site.record.results["move"]
-        site.cluster.heal()
-        await site.until(lambda: site.writer == owner.name, 120)
-        repeated = site.record.results["move"]
-        assert (bool(interrupted.error), repeated.error) == (True, "")
-        assert repeated.id != interrupted.id
-        assert repeated.started_at >= interrupted.finished_at + RETRY
+        site.max_loss_s = 120
+        site.remove_images(standby, "web")
+        await owner.power_cut()
+        await site.until(lambda: "failover" in site.record.results, 90)
+        assert site.record.results["failover"].steps[0] == "image"
+        assert (site.record.hostname, site.record.copies) == (owner.name, ())
+        assert "web:2" in await site.read_findings("VOLUME_UNAVAILABLE")
+        standby.engine.registry.update(owner.engine.registry)
+        await site.until(lambda: site.writer == standby.name, 150)
 
     play(story)
 
 
 @slow
-def test_cancelled_return_is_not_tried_again():
+def test_image_of_a_service_without_replicas_delays_no_failover():
     async def story(site, owner, standby):
-        site.remove_images(standby)
-        await site.fail_over(owner, standby)
-        owner.start()
-        await site.until(lambda: site.record.operation)
-        await site.cluster.api("POST", "/swarm-agent/volumes/data/cancel", {})
-        await site.assert_stays(standby)
-        assert not site.record.results["failover"].source
+        site.max_loss_s = 120
+        await site.cluster.scale("web", 0)
+        site.remove_images(standby, "web")
+        await owner.power_cut()
+        await site.until(lambda: site.list_writers()["data"][:1] == [standby.name], 90)
 
     play(story)
 
 
-def test_data_stays_once_one_writer_has_started():
+def test_manual_failover_is_possible_and_can_be_moved_back():
     async def story(site, owner, standby):
-        site.remove_images(standby, "web")
-        await site.fail_over(owner, standby)
+        await site.let_lack(standby, "image")
+        await owner.shut_down()
+        await site.fail_over(standby)
         await site.until(lambda: site.list_writers()["data"])
         owner.start()
         await site.assert_stays(standby)
@@ -228,11 +203,11 @@ def test_data_stays_once_one_writer_has_started():
 
 
 @slow
-def test_failover_that_lost_writes_is_not_undone():
+def test_owners_copy_is_advised_if_no_task_has_started_since_the_failover():
     async def story(site, owner, standby):
         site.remove_images(standby)
         await owner.power_cut()
-        await site.until(lambda: site.record.hostname == standby.name)
+        await site.fail_over(standby)
         owner.start()
         await site.assert_stays(standby)
         assert "move" not in site.record.results
@@ -261,8 +236,9 @@ def test_copy_on_an_older_disk_is_not_advised_after_a_failover(is_noticed_first)
             await site.until(lambda: site.record.lost_at and owner.daemon.member.in_session())
             await asyncio.sleep(10)
             await site.cluster.api("POST", "/swarm-agent/volumes/data/failover", {"AcceptLoss": "2m"})
-        await site.until(lambda: site.record.hostname == standby.name)
-        if not is_noticed_first:
+            await site.until(lambda: site.record.hostname == standby.name)
+        else:
+            await site.fail_over(standby)
             owner.start()
         await site.assert_stays(standby)
         advice = await site.read_findings("VOLUME_UNAVAILABLE")
@@ -272,17 +248,41 @@ def test_copy_on_an_older_disk_is_not_advised_after_a_failover(is_noticed_first)
     play(story)
 
 
-@slow
-@pytest.mark.parametrize("step", ["seal", "compare", "compare-source"])
-def test_loss_of_the_source_during_the_return_leaves_the_data(step):
-    async def story(site, owner, standby):
-        site.remove_images(standby)
-        await site.fail_over(owner, standby)
-        owner.start()
-        await site.until(lambda: site.record.operation and site.record.operation.steps[0] == step)
-        await owner.power_cut()
-        await site.assert_stays(standby)
-        standby.engine.registry.update(owner.engine.registry)
-        await site.until(lambda: site.writer == standby.name, 200)
+def test_host_directory_is_named_before_an_outage_and_delays_the_failover_until_it_is_left_out(tmp_path):
+    def list_hosts():
+        return [host for host in project.cluster.hosts.values() if host.engine.running()]
 
-    play(story)
+    def assert_explained(*commands):
+        for command in commands:
+            assert "start without host path /srv/app" in " ".join(project.run(command).out.split()), command
+
+    app = {"app": {"image": "web:1", "volumes": ["db:/db", "/srv/app:/uploads"]}}
+    with open_project(tmp_path, 0, managers=3, equip=lambda host: host.paths.add("/srv/app")) as project:
+        project.up(app, volumes={"db": {}}, **{"x-swarm-standbys": 1})
+        project.sleep(50)
+        (owner,) = list_hosts()
+        assert_explained("ps", "doctor", "why shop_app")
+        project.swarm.sim.run(owner.power_cut())
+        project.sleep(150)
+        assert not list_hosts()
+        assert_explained("doctor", "why shop_app")
+        project.up(
+            app, volumes={"db": {}}, **{"x-swarm-standbys": {"count": 1, "volumes": {"/srv/app": False}}}
+        )
+        assert [host is owner for host in list_hosts()] == [False]
+
+
+def test_return_that_an_earlier_release_has_begun_ends_with_both_copies_kept():
+    async def story(cluster):
+        await resume_swarm(cluster, load_fixture(f"{LAST_0_13}-returning"))
+        await asyncio.sleep(30)
+        volume = cluster.store.volumes.get("replicated")
+        ended = volume.results["move"]
+        assert (volume.operation, ended.steps[0], volume.owner) == (None, "compare", ended.target)
+        assert (ended.source, "replicated") in [(copy.node_id, copy.name) for copy in volume.copies]
+        assert cluster["w2"].volumes.read("replicated") == cluster["w3"].volumes.read("replicated") != []
+        shown = await cluster.api("GET", "/swarm-agent/volumes/replicated")
+        assert any("swarmctl volume move replicated" in one.get("Error", "") for one in shown["Results"])
+
+    with simulation(2) as sim:
+        sim.run(story(sim.cluster))

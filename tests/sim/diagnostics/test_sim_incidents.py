@@ -338,10 +338,10 @@ def test_data_that_waits_for_the_user_is_not_called_automatic(tmp_path, has_stan
             assert owner not in list_owners(project).values()
 
 
-def test_failover_to_a_standby_without_an_image_is_not_called_harmless(tmp_path, monkeypatch):
+def test_standby_without_an_image_is_named_as_the_reason_to_wait(tmp_path, monkeypatch):
     monkeypatch.setattr(StandbyPreparer, "describe", lambda self: dict.fromkeys(self._list_pulled(), False))
     with open_site(tmp_path, labels={}) as (project, owner):
         cut_power(project, owner, 70)
         text = " ".join(" ".join(project.show("doctor")).split())
-        assert re.search(r"after the failover, shop_\w+.1 cannot run on m\d", text)
+        assert re.search(r"automatic failover waits, because shop_\w+.1 cannot run on m\d", text)
         assert f"To do: start {owner}" in text

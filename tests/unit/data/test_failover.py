@@ -393,7 +393,7 @@ def test_clean_shutdown_skips_the_grace_period_after_the_last_snapshot(group):
 
 
 SETBACKS = {
-    "standby lacks the image": lambda group: group.describe("n2", standby_needs={group.image: False}),
+    "standby has not confirmed the image": lambda group: group.describe("n2", standby_needs={}),
     "standby shuts down": lambda group: group.impair(SHUTTING_DOWN, "n2"),
     "standby is paused": lambda group: group.set_node("n2", availability="pause"),
     "third shuts down": lambda group: group.impair(SHUTTING_DOWN, "n3"),
@@ -430,8 +430,10 @@ def test_forecast_names_a_missing_image(group):
     outcome = what_if.answer(group, what_if.present(group.store), question, 4)
     assert (outcome.harm, [one.seconds for one in outcome.interrupted]) == (True, [None])
     lack = f"db.1 cannot run on n2: image {group.image} cannot be pulled there"
-    assert outcome.stranded[0].reasons == (lack,)
-    assert f"it would fail over to n2, but {lack}" in outcome.volumes[0].text
+    assert lack in outcome.stranded[0].reasons[-1]
+    assert (
+        f"is on standby n2, but an automatic failover would wait, because {lack}" in outcome.volumes[0].text
+    )
 
 
 def test_only_a_confirmed_snapshot_of_this_ownership_shows_an_older_pool(group):

@@ -226,3 +226,19 @@ def test_waiting_replica_is_offered_the_copy_that_was_used_last(used, has_record
     revision, (claim,) = store.revisions.get(service.revision_id), store.volume_claims.all()
     needs = demand_of(revision, store), preferences_of(revision, service, store, usage)
     assert list_commands(choices.format_choices(store, usage, claim, *needs)) == [f"use a {used[-1]}"]
+
+
+@pytest.mark.parametrize(
+    ("later", "is_latest"),
+    [
+        ({}, True),
+        (result("restore", finished_at=NOW + 1), False),
+        (result("restore", finished_at=NOW - 1), True),
+        (result("restore", "failed", finished_at=NOW + 1), True),
+    ],
+)
+def test_failover_is_the_latest_until_its_data_is_replaced(world, later, is_latest):
+    results = result("failover", finished_at=NOW)
+    volume = world.record("a", "n1", results=results | later)
+    assert former_owners.is_latest(volume, results["failover"]) is is_latest
+    assert not former_owners.is_latest(replace(volume, owner="n2"), results["failover"])

@@ -8,14 +8,14 @@ from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.departure_records import ABSENT, Departure
 from swarm_agent.core.objects.stored.path_records import HostPath, PathState
 from swarm_agent.data.departures.bookings import PlannedUsage
-from swarm_agent.data.failover import standby_ranking, switchover
+from swarm_agent.data.engine.planning import OperationPlanner
+from swarm_agent.data.failover import readiness, standby_ranking, switchover
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_evacuation, plan_move
 from swarm_agent.data.map import data_map
-from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.fit import MisfitKind
 from swarm_agent.data.policy.standbys import ReplicationPass
-from tests.lib.data_world import GROUP, NOW, label
+from tests.lib.data_world import GROUP, NOW, label, refused
 
 REQUIRED = label("host-paths.require=/srv")
 
@@ -39,11 +39,64 @@ def fail_over(world, max_loss=HOUR, node=""):
     return plan_failover(world.planner, volume, node, max_loss, force=True)[0].operation.target
 
 
+def plan_automatically(world, max_loss=HOUR):
+    world.lose("n1")
+    volume = world.edit(world.volume(), lost_at=NOW)
+    planner = OperationPlanner(world.store, world.usage, world.now, "op", automatic=True)
+    return plan_failover(planner, volume, "", max_loss, force=True)[0].operation
+
+
+def test_automatic_failover_takes_any_standby_within_the_loss_that_can_run_the_tasks(world):
+    build(world, age_s=600)
+    assert not readiness.describe_wait(world.store, world.volume())
+    assert readiness.rank_for_policy(world.store, world.volume())[0].node_id == "n3"
+    operation = plan_automatically(world)
+    assert (operation.target, operation.steps, operation.holds) == ("n3", ("image", "stop", "activate"), True)
+    with refused("image db cannot be pulled"):
+        plan_automatically(world, 60 * SECOND)
+
+
+@pytest.mark.parametrize(
+    ("needs", "is_reported", "refusal"),
+    [
+        ({"db": False, "/srv": True}, True, "image db cannot be pulled"),
+        ({"db": True, "/srv": False}, True, "host path /srv is missing"),
+        ({"db": True}, False, "not confirmed host path /srv"),
+        ({"/srv": True}, False, ""),
+    ],
+)
+def test_automatic_failover_needs_paths_confirmed_and_no_image_missing(world, needs, is_reported, refusal):
+    build(world, mounts="a /srv:ro")
+    for node in ("n2", "n3"):
+        world.describe(node, standby_needs=needs)
+    assert bool(readiness.describe_wait(world.store, world.volume())) is is_reported
+    with refused(refusal):
+        assert plan_automatically(world).steps[0] == "image"
+
+
+@pytest.mark.parametrize(
+    ("mounts", "labels", "waits"),
+    [("a /srv", {}, True), ("a /srv:ro", {}, False), ("a /srv", label("no-standby=/srv"), False)],
+)
+def test_only_an_automatic_failover_waits_for_a_host_directory(world, mounts, labels, waits):
+    build(world, labels=GROUP | labels, mounts=mounts)
+    world.describe("n3", standby_needs={"db": True, "/srv": True})
+    assert ("host path /srv of n1" in readiness.describe_wait(world.store, world.volume())) is waits
+    with refused("host path /srv" if waits else ""):
+        plan_automatically(world)
+    assert fail_over(world) == "n3"
+
+
+def test_manual_policy_has_no_wait(world):
+    build(world, labels=GROUP | label("volume.failover=manual"), mounts="a /srv")
+    assert not readiness.describe_wait(world.store, world.volume())
+
+
 def test_only_a_standby_has_to_confirm_its_images(world):
     build(world)
     assert [find(world, node) for node in ("n2", "n3", "n4")] == [MisfitKind.IMAGE, None, None]
     world.describe("n3", standby_needs={"earlier": True})
-    assert find(world, "n3") is MisfitKind.UNCHECKED
+    assert find(world, "n3") is MisfitKind.UNPULLED
 
 
 def test_reader_needs_its_image_too_unless_it_has_no_replicas(world):
@@ -63,7 +116,7 @@ def test_missing_image_lowers_the_rank_only_for_few_writes(world, age_s, max_los
     assert fail_over(world, max_loss_s * SECOND) == target
 
 
-def test_missing_image_neither_refuses_a_failover_nor_replaces_a_standby(world):
+def test_missing_image_neither_refuses_a_manual_failover_nor_replaces_a_standby(world):
     build(world)
     world.edit(world.volume(), standbys=world.volume().standbys[:1])
     policy = data_map.find_policy(world.store, "a")
@@ -96,10 +149,10 @@ def test_path_on_another_node_refuses_a_move_but_no_failover(world):
 def test_findings_name_what_would_refuse_a_failover(world):
     build(world, labels=GROUP | label("placement.affinity=service!=other"))
     volume = world.volume()
-    assert not advice.describe_misfit(world.store, volume, volume.standbys[1])
+    assert not readiness.describe_lack(world.store, volume, volume.standbys[1])
     world.run(world.declare("other"), "n3")
     refusal = standby_ranking.find_group_misfit(world.store, world.usage, "a", world.node("n3"))
-    assert advice.describe_misfit(world.store, volume, volume.standbys[1]) == refusal.text
+    assert readiness.describe_lack(world.store, volume, volume.standbys[1]) == refusal.text
 
 
 @pytest.mark.parametrize(("partner", "fits"), [("n1", True), ("n2", True), ("n3", False)])

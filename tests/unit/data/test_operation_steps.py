@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.departure_records import ABSENT, Departure
-from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.volume_records import (
     BackupLookup,
     VolumeBackup,
@@ -17,7 +16,6 @@ from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.engine import operations
 from swarm_agent.data.kinds import table
 from swarm_agent.data.kinds.switch import switch_copy
-from swarm_agent.data.kinds.undo import UNDO
 from swarm_agent.data.leader.recovery import reset_restored
 from swarm_agent.data.leader.volume_steps import list_steps
 from tests.lib import by_kind
@@ -262,21 +260,6 @@ def test_failover_protects_all_data_after_its_snapshot(world):
     assert list_copies(volume) == ["n1 a diverged", "n3 a diverged", "n4 a moved"]
     assert (list_standbys(volume), volume.diverged_since) == ({"n1": 5, "n4": 5}, 5)
     assert volume.standbys[-1].attempted_at == 0
-
-
-def test_undo_keeps_the_standbys_and_adds_the_failed_node_last(world):
-    world.declare("db", "a")
-    world.report("a", "n2")
-    world.describe("n2", pool=PoolState())
-    record = {
-        "snapshots": {"n3": 6, "n4": 5},
-        "copies": (keep("n2", at=7),),
-        "results": result("failover", source="n2", finished_at=7),
-    }
-    volume, operation = begin(world, "move", "n1", "return", source="n2", snapshot=5, volume=record)
-    (volume,) = UNDO.end_step(world.store, [(volume, replace(operation, id="old"))], "", 9)
-    assert (volume.owner, [one.node_id for one in volume.standbys]) == ("n2", ["n3", "n4", "n1"])
-    assert list_standbys(volume) == {"n4": 5, "n1": 5}  # n2 does not have the later snapshot
 
 
 def test_restore_keeps_the_replaced_data_and_the_standbys_snapshots(world):

@@ -1,5 +1,6 @@
 """One pass of the controller of managed volumes: groups of operations, claims, and kept copies."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -8,9 +9,11 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.path_records import HostPath
-from swarm_agent.core.objects.stored.volume_records import VolumeBackup
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.store import Change
+from swarm_agent.data.api.volume_views import list_volumes
 from swarm_agent.data.kinds import arrival
+from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations import controllers, ownership
 from tests.lib.data_world import BACKUP, GLOBAL, JOB, MOVES, NOW, STANDBYS, keep, operate, result
 
@@ -310,3 +313,42 @@ def test_change_wakes_the_volumes_that_it_can_affect(world, act, woken):
 def test_change_wakes_the_claims_that_it_can_affect(world, act, woken):
     world.place("db", "a", "n1")
     assert list_woken(world, controllers.VolumeController, lambda: act(world)) == woken
+
+
+EARLIER_RETURN = ("stop", "seal", "compare", "compare-source", "return")
+
+
+@pytest.mark.parametrize("done", [False, True])
+@pytest.mark.parametrize("position", range(len(EARLIER_RETURN)))
+def test_return_of_a_failover_that_an_earlier_release_began_ends_with_both_copies(world, position, done):
+    world.place("db", "a", "n1", STANDBYS)
+    world.report("a", "n2")
+    fields = {"source": "n2", "snapshot": 5, "automatic": True, "holds": True, "done": done}
+    (operation,) = operate("move", "n1", *EARLIER_RETURN[position:], **fields)
+    world.record(
+        "a",
+        "n1",
+        {"n2": 5},
+        operations=(replace(operation, id="old"),),
+        copies=(keep("n2", at=NOW),),
+        results=result("failover", source="n2", snapshot=5, finished_at=NOW),
+    )
+    assert [
+        step for node in ("n1", "n2") for step in list_steps(world.store, node) if "compare" in step.action
+    ] == []
+    reconcile(world)
+    volume = world.volume()
+    assert (volume.operation, bool(volume.results["move"].error)) == (None, True)
+    assert {volume.owner, *(copy.node_id for copy in volume.copies if copy.name == "a")} == {"n1", "n2"}
+
+
+def test_stored_result_of_such_a_return_still_opens(world):
+    world.place("db", "a", "n1", STANDBYS | MOVES)
+    results = result("failover", source="n2", finished_at=NOW)
+    results |= result("move", "compare on n1: it differs", *EARLIER_RETURN[2:], source="n2", finished_at=NOW)
+    stored = msgspec.msgpack.encode(world.record("a", "n1", {"n2": 5}, results=results))
+    world.write(msgspec.msgpack.decode(stored, type=ManagedVolume))
+    world.edit(world.node("n1"), spec=replace(world.node("n1").spec, availability="drain"))
+    reconcile(world)
+    assert world.volume().results["move"].steps == EARLIER_RETURN[2:]
+    assert "it differs" in msgspec.json.encode(list_volumes(world.store)).decode()

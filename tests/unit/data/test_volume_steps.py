@@ -12,7 +12,6 @@ from swarm_agent.data.kinds import table
 from swarm_agent.data.kinds.adopt import REATTACH, STAGED
 from swarm_agent.data.kinds.move import RETURN
 from swarm_agent.data.kinds.prune import plan_prune
-from swarm_agent.data.kinds.undo import UNDO
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations.cancellation import plan_cancellation
 from tests.unit.data.test_managed_volumes import AUTOMATIC, MOVES, REPLICATED, ManagedSwarm, label
@@ -46,7 +45,7 @@ def swarm():
 
 
 def test_every_step_has_a_rule_with_a_timeout():
-    used = {*STAGED, *REATTACH, *RETURN, *UNDO.steps}.union(*(kind.steps for kind in table.KINDS.values()))
+    used = {*STAGED, *REATTACH, *RETURN}.union(*(kind.steps for kind in table.KINDS.values()))
     assert all(steps.RULES[step].timeout > 0 for step in used)
 
 
@@ -94,13 +93,15 @@ def lose_owner(swarm):
     swarm.advance(125)
 
 
-def test_failover_tries_the_other_standby(swarm):
+@pytest.mark.parametrize("step", ["image", "activate"])
+def test_failover_tries_the_other_standby(swarm, step):
     swarm.start(AUTOMATIC | label("standbys=2"))
     lose_owner(swarm)
     first = swarm.volume.operation.target
-    swarm.answer(error=f"activate on {first}: full")
+    swarm.reach(step)
+    swarm.answer(error=f"{step} on {first}: full")
     text = swarm.list_findings()["VOLUME_UNAVAILABLE"]
-    assert f"activate on {first}: full" in text
+    assert f"{step} on {first}: full" in text
     assert f"continue on {first}" not in text
     swarm.advance(16)
     swarm.complete()
@@ -112,6 +113,7 @@ def test_failed_failovers_back_off_and_record_no_absent_copy(swarm):
     lose_owner(swarm)
     delays = []
     for _ in range(5):
+        swarm.reach("activate")
         swarm.answer(error="full")
         failed = swarm.now
         while not swarm.volume.operation:
@@ -120,6 +122,7 @@ def test_failed_failovers_back_off_and_record_no_absent_copy(swarm):
     assert delays == [15, 30, 60, 120, 120]
     assert sorted(copy.name for copy in swarm.volume.copies) == ["", "data"]
     kept = operations.make_kept_name(swarm.volume, swarm.volume.operation)
+    swarm.reach("activate")
     swarm.answer(error="full")
     swarm.report("n2", volumes=(kept,))
     assert (kept, "diverged") in [(copy.name, copy.reason) for copy in swarm.volume.copies]

@@ -185,7 +185,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner
     written_until: int = 0  # restore: that of the data which it has replaced
     size: int = 0  # bytes in the first pass
-    source: str = ""  # move, failover: the node to return to if the task cannot start
+    source: str = ""  # move: the node to return to if the task cannot start
     failures: int = 0  # of the attempts just before this one
     omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out
     deadline: int = 0  # of the current step

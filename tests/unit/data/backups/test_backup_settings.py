@@ -293,7 +293,7 @@ def test_former_secret_opens_the_repository_unless_it_protects_the_state(world, 
     volume = world.record("a", "n1", repository=repository(), backup_secret=secret)
     step = VolumeStep(id="", action=kind, backup=POLICY, password=b"key")
     running = operate(kind, "n1", forced=True)
-    step = get_kind(volume, *running).build_step(world.store, volume, *running, step)
+    step = get_kind(*running).build_step(world.store, volume, *running, step)
     assert (step.former_passwords, step.remove_keys) == (former, False)
 
 
@@ -315,7 +315,7 @@ def test_backup_records_its_repository_and_the_secret_that_opens_it(
     )
     running = operate(kind, "n1", kind, "end", backup=POLICY, forced=forced, started_at=LAST.at)
     sent = VolumeReport(id="", backups=(LAST,), other_writer=LAST)
-    volume, _ = get_kind(volume, *running).record_report(world.store, volume, *running, sent, 0)
+    volume, _ = get_kind(*running).record_report(world.store, volume, *running, sent, 0)
     assert (volume.backup_secret, volume.repository.health, volume.awaits_first_backup) == (
         secret,
         BackupHealth(**health),

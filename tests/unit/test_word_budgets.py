@@ -5,11 +5,11 @@ from devtools.word_budgets import count_words, list_problems
 
 
 def test_only_hand_written_pages_are_counted(tmp_path):
-    (tmp_path / "docs").mkdir()
-    (tmp_path / "docs/guide.md").write_text("# Guide\n\nTwo  words.\n")
-    (tmp_path / "docs/codes.md").write_text(f"# Codes\n\n{GENERATED}")
-    (tmp_path / "link.md").symlink_to("docs/guide.md")
-    assert count_words(tmp_path) == {"docs/guide.md": 4}
+    (tmp_path / "pages").mkdir()
+    (tmp_path / "pages/guide.md").write_text("# Guide\n\nTwo  words.\n")
+    (tmp_path / "pages/codes.md").write_text(f"# Codes\n\n{GENERATED}")
+    (tmp_path / "link.md").symlink_to("pages/guide.md")
+    assert count_words(tmp_path) == {"pages/guide.md": 4}
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,11 @@ import shlex
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements
+from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements, options_of
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.objects.kept_volumes import AFFINITY, has_kept_name
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.volumes import describe_data, find_details, is_directory
 from swarm_agent.core.store import View
@@ -18,11 +19,13 @@ from swarm_agent.data.map import claims, data_map, other_copies, task_data
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.host_paths import replace_filter
 
+_INSTALL = "set swarm_agent_volumes: true, run the playbook swarm.cluster.site, and then "
+
 
 def format_choices(
     view: View, usage: ClusterUsage, claim: VolumeClaim, requirements: Requirements, preferences: Preferences
 ) -> str:
-    """Return the remedy that loses nothing, if there is one, and the command that gives up the data."""
+    """Return the remedies that lose nothing, the command that gives up the data, and how to stop waiting."""
     node, used = usage.rows.get(claim.current.node_id), data_map.list_claimed(view, claim.volume)
     own = view.volume_claims.by("slot", (claim.service, claim.slot))
     siblings = [one for one in own if one.volume != claim.volume and slot_volumes.is_declared(view, one)]
@@ -46,25 +49,38 @@ def format_choices(
         without = f"to start without it, make sure that {quoted_node} has the directory, and run {command}"
     else:
         without = f"to start empty, run {command}"
+    without += _format_declarations(view, claim)
     if claim.current.deleted:
         return without
     move = _format_move(view, claim, node, itertools.chain([target], targets)) if node and target else ""
     return f"{_format_return(view, claim, node)}{move}; {without}"
 
 
+def _format_declarations(view: View, claim: VolumeClaim) -> str:
+    """Return how to declare that a mount has no data. A service whose labels make it wait gets no advice."""
+    service = slot_volumes.find_service(view, claim)
+    if service is None or claim.pending or options_of(service).volume_affinity:
+        return ""
+    text = f"; if the service is only a cache, give it the label {AFFINITY}=prefer"
+    if has_kept_name(claim.service, claim.volume):
+        return text
+    return f"{text}; if it only reads these files, mount them read-only (:ro)"
+
+
 def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable[Node]) -> str:
     """Offer a move if it can take the slot's only copy, and leaves none of its data behind."""
     name, details = claim.volume, find_details(source, claim.volume)
-    if is_directory(name) or lost_node(source) or not _has_rsync(source) or (details and details.digest):
+    if is_directory(name) or lost_node(source) or (details and details.digest):
         return ""
     if data_map.list_claimed(view, name) != {source.id} or task_data.list_directories(view, [name]):
         return ""
     group = data_map.list_group(view, name)
-    for node in filter(_has_rsync, targets):
+    for node in sorted(targets, key=lambda one: not _has_rsync(one)):
         # A move sets aside the copy that an earlier move has left, but no other volume of that name.
         held = (one for one in group if one in node.description.volumes)
         if all(node.id in other_copies.map_former(view.volumes.get(one)) for one in held):
-            return f", or run swarmctl volume move {shlex.quote(name)} {advice.name_node(view, node.id)}"
+            command = f"swarmctl volume move {shlex.quote(name)} {advice.name_node(view, node.id)}"
+            return f", or {'' if _has_rsync(source) and _has_rsync(node) else _INSTALL}run {command}"
     return ""
 
 

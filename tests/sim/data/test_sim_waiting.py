@@ -110,6 +110,7 @@ def test_the_finding_of_a_lost_host_has_a_command_that_starts_empty(site, mount)
 def test_the_label_releases_a_waiting_task(site, mount):
     site.create(mount)
     site.cut_power(site.write(mount))
+    assert "swarm-agent.volume-affinity=prefer" in site.read_findings()
     labels = {"swarm-agent.volume-affinity": "prefer"}
     site.do(site.cluster.update("shop_app", lambda spec: spec.update(Labels=labels)))
     site.project.sleep(10)
@@ -335,3 +336,16 @@ def test_a_replica_waits_for_a_container_that_started_but_never_became_healthy(s
     host = create_slow(site, check, healthy_after_s=500)
     site.set_node(host, "drain")
     assert site.list_hosts() == []
+
+
+@each_kind
+def test_a_read_only_mount_releases_a_waiting_task(site, mount):
+    site.create(mount)
+    site.cut_power(site.write(mount))
+    assert "(:ro)" in site.read_findings()
+    changed = {"Mounts": [mount | {"ReadOnly": True}]}
+    site.do(
+        site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(changed))
+    )
+    site.project.sleep(20)
+    assert len(site.list_hosts()) == 1

@@ -127,7 +127,12 @@ def test_renamed_service_waits_for_its_task_under_the_old_name(world, more, wait
             {"availability": "drain"},
             ".* n1, which is drained: to keep the data, make n1 active again, or run .* move a n2; .*",
         ),
-        ({}, {}, {"state": NodeState.DOWN}, ".* down: to keep the data, bring n1 back; .* n2 --allow-empty"),
+        (
+            {},
+            {},
+            {"state": NodeState.DOWN},
+            ".* down: to keep the data, bring n1 back; .* n2 --allow-empty; .*",
+        ),
         (PREFER, {"pending": True}, {"availability": "drain"}, ".* drained: .*"),
         (PREFER, {}, {"state": NodeState.UNKNOWN}, ".* on node n1.*"),
         (PREFER, {}, {"state": NodeState.UNKNOWN, "availability": "drain"}, ""),

@@ -336,6 +336,15 @@ def test_writers_without_labels_move_together():
     assert (swarm.warnings(), swarm.warnings("worker")) == ("", "")
 
 
+def test_offer_of_a_move_names_the_setting_that_installs_its_tools(swarm):
+    swarm.start()
+    swarm.report("n1", volume_tools=())
+    swarm.change("n1", availability="drain")
+    (task,) = (one for one in swarm.tasks(swarm.find().id) if not one.node_id)
+    assert "swarm_agent_volumes: true" in task.reasons[-1].text
+    assert "swarmctl volume move data n2" in task.reasons[-1].text
+
+
 def test_task_on_a_drained_node_is_offered_a_move_that_starts_it(swarm):
     swarm.start()
     swarm.change("n1", availability="drain")

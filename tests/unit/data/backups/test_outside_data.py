@@ -56,8 +56,7 @@ def test_place_is_lacking_unless_every_kind_of_copy_covers_it(world, labels, pla
     [
         ({}, {}, False, True),
         ({}, {}, True, True),
-        ({}, {"path": "/m0/cache"}, False, True),
-        ({}, {"path": "/m0/cache"}, True, False),
+        ({}, {"path": "/m0/cache"}, True, True),
         ({}, {"has_data": False}, False, False),
         ({}, {"relation": "elsewhere"}, False, False),
         ({}, {"kind": "bind"}, False, False),

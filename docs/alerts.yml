@@ -98,7 +98,7 @@ groups:
           summary: '{{ or $labels.service "A service" }} cannot grow with its load'
           description: swarmctl doctor names the limit, or the hosts to add.
       - alert: SwarmUpdatePaused
-        expr: swarm:findings{code="UPDATE_PAUSED"} > 0
+        expr: swarm:findings{code=~"UPDATE_PAUSED|UPDATE_HELD"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:

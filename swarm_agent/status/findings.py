@@ -453,6 +453,12 @@ CODES: Final[dict[str, Code]] = {
         "stopped",
         "{fix}",
     ),
+    "UPDATE_HELD": Code(
+        WARNING,
+        "A change would leave data behind",
+        "the tasks keep their old revision and their data, and no later change of the service is applied",
+        "revert the change, or confirm it with the label that this finding names",
+    ),
     "UPDATE_STUCK": Code(
         WARNING,
         "The new tasks of an update fail, have no node, or do not become ready",

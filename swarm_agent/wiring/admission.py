@@ -18,7 +18,7 @@ from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.https.control import http_admission, maintenance, proxy_needs, route_secrets
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
-from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels
+from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels, read_layouts
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning import standbys, update_forecast
 from swarm_agent.status import closed_ports
@@ -51,6 +51,7 @@ ADMISSION = Admission(
         check_new_servers,
         check_volume_labels,
     ),
+    image_readers=(read_layouts,),
     amendments=(record_predecessors,),
     policies=(stack_policies,),
     surveys=(SharedDataCheck,),

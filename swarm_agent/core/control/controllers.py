@@ -19,6 +19,7 @@ from swarm_agent.core.control.orchestrator.content_rollout import (
     ContentRolloutController,
     ContentVersionController,
 )
+from swarm_agent.core.control.orchestrator.data_hold import ReplicaDataController
 from swarm_agent.core.control.orchestrator.drain import DrainController
 from swarm_agent.core.control.orchestrator.node import NodeController
 from swarm_agent.core.control.orchestrator.rebalance import RebalanceController, RebalancePolicyController
@@ -40,6 +41,7 @@ MAX_KEYS = 200  # keys per pass; the rest waits for the next one
 MAX_BOOKED = 5000  # tasks per call while a new leader computes the usage
 
 CONTROLLERS: tuple[type[Controller], ...] = (
+    ReplicaDataController,
     ServiceController,
     SlotController,
     RebalanceController,

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from swarm_agent.core.control.left_data import judge
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects import data_mounts
 from swarm_agent.core.objects.causes.codes import Cause
@@ -44,6 +45,7 @@ def make(
     chosen = options(service.spec.labels)
     is_abandoned = service.job is not None and service.job.is_abandoned
     waits = ready or bool(chosen.depends_on) or chosen.backup_first or is_abandoned
+    waits = waits or judge.is_unproven(service, revision_id or service.revision_id)
     task = Task(
         id=p.new_id(),
         service_id=service.id,

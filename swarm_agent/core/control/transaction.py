@@ -31,6 +31,7 @@ class KeyKind(StrEnum):
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
     DEPARTURE = "departure"  # "": all leaving nodes
+    REPLICA_DATA = "replica-data"  # a service whose tasks may have other data than it records
     KEPT_PATHS = "kept-paths"  # a service whose nodes may keep volumes at other paths than it records
     REMOVED_VOLUMES = "removed-volumes"  # a node that sets the volumes of removed services aside
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot

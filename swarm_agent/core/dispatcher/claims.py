@@ -36,6 +36,7 @@ from swarm_agent.core.objects.stored.records import (
     NodeDescription,
     TaskStatus,
 )
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.rpc.messages import (
     CheckReport,
     Described,
@@ -181,12 +182,17 @@ def status(said: TaskStatus) -> TaskStatus:
 
 
 def _bound_paths(said: ContainerStatus) -> ContainerStatus:
-    if not (said.image_paths or said.anonymous_paths):
+    if not (said.image_paths or said.anonymous_paths or said.layout):
         return said
     return msgspec.structs.replace(
         said,
         image_paths=tuple(map(line, said.image_paths[:_MAX_PATHS])),
         anonymous_paths=tuple(map(line, said.anonymous_paths[:_MAX_PATHS])),
+        layout=said.layout
+        and ImageLayout(
+            volumes=tuple(map(line, said.layout.volumes[:_MAX_PATHS])),
+            directories=tuple(map(line, said.layout.directories[:_MAX_PATHS])),
+        ),
     )
 
 

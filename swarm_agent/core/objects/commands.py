@@ -87,6 +87,7 @@ class RollBackService(Command, frozen=True):
 
     service: str
     version: int
+    startable: bool = False  # refuse it if the leader would hold it
 
 
 class RollBackToRevision(Command, frozen=True):

@@ -86,10 +86,14 @@ def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[
     """Return the paths of anonymous volumes with data, except where it is meant to end with its task."""
     anonymous = [one.target for one in defaults.container(template).mounts or () if is_anonymous(one)]
     paths = list_unmounted_paths(template, map(normalize, (*anonymous, *image_volumes)))
-    ephemeral = set(options(labels).ephemeral_volumes)
-    if REDIS_DIRECTORY in paths and stores_nothing(defaults.container(template)):
-        ephemeral.add(REDIS_DIRECTORY)
-    return [path for path in paths if ephemeral.isdisjoint((path, "all"))]
+    return [path for path in paths if not is_ephemeral(labels, template, path)]
+
+
+def is_ephemeral(labels: Labels, template: TaskTemplate, path: str) -> bool:
+    """Return whether the spec declares that an anonymous volume at this path ends with its task."""
+    if not {path, "all"}.isdisjoint(options(labels).ephemeral_volumes):
+        return True
+    return path == REDIS_DIRECTORY and stores_nothing(defaults.container(template))
 
 
 def build_kept(service: Service, template: TaskTemplate) -> dict[str, Mount]:
@@ -243,14 +247,13 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
 
 
 def list_warnings(service: Service) -> list[str]:
-    """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once."""
+    """Name the kept volumes that two tasks would write at once, unless the previous spec did so too."""
 
     def complete(spec: ServiceSpec) -> ServiceSpec:
         paths = list_unkept(spec.labels, spec.task_template, service.image_paths)
         return complete_spec(replace(service, spec=spec, kept_paths=tuple(paths)))
 
     previous = service.previous_spec
-    stated = list_kept(previous.name, previous.task_template) if previous else {}
     before, after = previous and complete(previous), complete(service.spec)
     old = list_kept(before.name, before.task_template) if before else {}
     new = list_kept(after.name, after.task_template)
@@ -260,9 +263,6 @@ def list_warnings(service: Service) -> list[str]:
         f"with the order start-first, the old and the new task write to {path} at once: "
         f"use stop-first, or list the path in {PREFIX}ephemeral-volumes"
         for path in sorted(shared)
-    ] + [
-        describe_unmounted(old[path], expires=path not in stated)
-        for path in sorted(list_unmounted(before, [after]) if before else ())
     ]
 
 

@@ -34,6 +34,7 @@ class VolumeKeeping(msgspec.Struct, frozen=True):
 
     image_paths: tuple[str, ...] = ()
     awaits_record: bool = False
+    reports_layout: bool = False  # the task's status has the layout of its image (feature level 16)
 
 
 class Assignment(msgspec.Struct, frozen=True):

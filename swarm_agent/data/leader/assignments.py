@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control import kept_paths, slot_volumes
+from swarm_agent.core.control.left_data import bookkeeping
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.options import options
@@ -22,8 +23,13 @@ def add_volumes(store: Store, service: Service, assignment: Assignment) -> Assig
         assignment,
         volumes=_list_required_volumes(store, task),
         donor=_name_donor(store, service, task),
-        keeping=VolumeKeeping(service.image_paths, _awaits_record(store, service, task)) if keeps else None,
+        keeping=_build_keeping(store, service, task) if keeps else None,
     )
+
+
+def _build_keeping(store: Store, service: Service, task: Task) -> VolumeKeeping:
+    awaits_record = _awaits_record(store, service, task)
+    return VolumeKeeping(service.image_paths, awaits_record, bookkeeping.is_recorded(store, service))
 
 
 def _awaits_record(store: Store, service: Service, task: Task) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from swarm_agent.core.control import kept_paths, removed_volumes
 from swarm_agent.core.control.controller import Controller, PerServiceController, Wanted
+from swarm_agent.core.control.left_data import judge
 from swarm_agent.core.control.tasks import aim, at_work, make
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
@@ -45,7 +46,12 @@ class KeptPathController(PerServiceController):
         p.view.group(key.id)
         if (service := p.view.services.get(key.id)) is None:
             return
-        tasks = list(p.view.tasks.by("service", key.id))
+        # A volume that only a held revision has could hide the data of the revision that serves.
+        tasks = [
+            one
+            for one in p.view.tasks.by("service", key.id)
+            if one.status.container and not judge.is_task_held(p.view, service, one)
+        ]
         reported = {
             path for one in tasks if one.status.container for path in one.status.container.image_paths
         }

@@ -152,7 +152,10 @@ def _find_stopped_update(view: View, service: Service, state: ServiceState, now:
     status, name = service.update_status, service.spec.name or ""
     if status is None:
         return
-    if state.update in (StateReason.PAUSED, StateReason.UPDATE_FAILED):
+    if status.cause.code == Cause.LEAVES_DATA:
+        what = f"the update of service {name} is paused, because {status.cause.detail}"
+        yield finding("UPDATE_HELD", "", f"service {name}", what, service=name)
+    elif state.update in (StateReason.PAUSED, StateReason.UPDATE_FAILED):
         requested = state.update == StateReason.PAUSED
         cause = _describe_last_failure(view, service) if status.cause.code == Cause.TASK_ENDED else ""
         what = f"the update of service {name} is paused: {status.message}{cause and '; '}{cause}"

@@ -18,6 +18,7 @@ from swarm_agent.core.control import private_ports, slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.filled_values import list_filled
+from swarm_agent.core.control.left_data import bookkeeping
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
@@ -63,6 +64,7 @@ from swarm_agent.core.objects.stored.records import (
     Stack,
     UpdateStatus,
 )
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.store import PendingView, View
 from swarm_agent.data.api.volume_views import describe_stores
 from swarm_agent.data.backups.control import migrations
@@ -101,8 +103,13 @@ class StackDraft:
     """The store as it would be after one call of ``deploy`` or ``restore``, and what is different."""
 
     def __init__(
-        self, backend: Leader, name: str, image_paths: expected_volumes.ImagePaths | None = None
+        self,
+        backend: Leader,
+        name: str,
+        image_paths: expected_volumes.ImagePaths | None = None,
+        layouts: Mapping[str | None, ImageLayout] | None = None,
     ) -> None:
+        self._layouts = layouts or {}
         self._image_paths = image_paths or {}
         self._backend = backend
         self._name = name
@@ -153,7 +160,8 @@ class StackDraft:
         self.warnings += stack_warnings.list_traefik_hints(store, spec)
         self.warnings += databases.list_renamed_brokers(spec)
         self.warnings += unsaved_data.list_stack_warnings(self.view, list_services(self.view, self._name))
-        for service, _ in self.services:
+        for service, revision in self.services:
+            service_rows.check_data_kept(self.view, service, revision)
             self._backend.admission.check(self.view, DeclaredService(store.services.get(service.id), service))
             if (before := store.services.get(service.id)) is not None:
                 _check_route_kept(before, service)
@@ -230,14 +238,18 @@ class StackDraft:
                 self.view.put(marked)
                 self.retried.append(marked)
 
-    def restore(self, stack: Stack, plan: StackRestoration, message: str, *, always: bool = False) -> None:
-        """``always``: record the rollback even if it changes no service."""
+    def restore(
+        self, stack: Stack, plan: StackRestoration, message: str, *, is_automatic: bool = False
+    ) -> None:
+        """An automatic rollback is recorded even if it changes no service."""
         self._release({(one.spec.name or "").lower() for one in plan.restored}, plan.removed)
         for one in plan.restored:
             try:
-                self._restore_service(one, f"stack {self._name}: {message}")
+                self._restore_service(one, f"stack {self._name}: {message}", is_automatic=is_automatic)
             except UserError as err:
                 raise FailedPrecondition(f"service {one.spec.name} cannot be restored: {err}") from err
+        for service, revision in () if is_automatic else self.services:
+            service_rows.check_data_kept(self.view, service, revision)
         self.warnings += plan.warnings
         self._warn()
         for service, revision in self.services:
@@ -245,7 +257,7 @@ class StackDraft:
                 self.warnings.append(
                     f"service {service.spec.name} {wanted}, and the rollback will not change that"
                 )
-        if not (self.changes or always):
+        if not (self.changes or is_automatic):
             if stack.deployments[-1].state == "rollback":
                 self._follow(stack)
             return
@@ -493,13 +505,19 @@ class StackDraft:
         there: Service | None = self._theirs(Service, spec.name)
         return spec if there is None else kept_volumes.carry_over(spec, there.spec)
 
-    def _restore_service(self, restored: RestoredService, message: str) -> None:
+    def _restore_service(self, restored: RestoredService, message: str, *, is_automatic: bool) -> None:
         there: Service | None = self._theirs(Service, restored.spec.name)
-        if not self._service(self._carry_volumes(restored.spec), restored.registry_auth, restored.versions):
+        spec = self._carry_volumes(restored.spec)
+        if there is not None:
+            spec = bookkeeping.prepare_rollback(there, spec)
+        if not self._service(spec, restored.registry_auth, restored.versions):
             return
         service, revision = self.services[-1]
         if service.job is not None:
             return
+        if there is not None and is_automatic:
+            service = bookkeeping.record_undo(there, service, self._backend.now())
+            self.view.put(service)
         if service.stopped_at:
             self.warnings.append(f"service {service.spec.name} stays stopped")
         elif there is not None:  # its rollback_config applies, and a failure cannot undo the rollback
@@ -537,7 +555,14 @@ class StackDraft:
             service_rows.acceptable(backend, view, spec, there.spec)
             private_ports.check_update(there.spec, spec)
             service, revision = service_rows.updated(
-                backend, view, there, spec, auth, versions=versions, image_paths=paths
+                backend,
+                view,
+                there,
+                spec,
+                auth,
+                versions=versions,
+                image_paths=paths,
+                layout=self._layouts.get(spec.name),
             )
             self.warnings += private_ports.list_warnings(there.spec, spec)
             fields = service_diff(there.spec, keep_live_count(spec, there.spec))

@@ -115,7 +115,7 @@ async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bo
         cause = decoder.reword_undone_failure(failure)
         ended = history.end_latest(stack, "rolled back", backend.now(), cause, verdict.service)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))
-        draft.restore(ended, plan, message, always=True)
+        draft.restore(ended, plan, message, is_automatic=True)
         draft.check()
         return await draft.commit()
     except UserError as err:

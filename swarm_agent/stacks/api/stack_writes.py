@@ -29,7 +29,7 @@ from swarm_agent.images import catalog
 from swarm_agent.stacks.api.filled_services import complete_stack
 from swarm_agent.stacks.api.held_changes import describe_held
 from swarm_agent.stacks.api.plans import MAX_TASKS, show_steps
-from swarm_agent.stacks.api.service_images.image_paths import read_for_stack
+from swarm_agent.stacks.api.service_images.image_paths import read_for_stack, read_layouts
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, list_of_stack
 from swarm_agent.stacks.planning import expected_volumes, selection
@@ -66,8 +66,10 @@ async def _apply(
     *,
     image_paths: ImagePaths,
 ) -> Response:
+    layouts = await read_layouts(backend, command.spec.services, command.registry_auth, command.name)
+
     def prepare() -> StackDraft:
-        draft = StackDraft(backend, command.name, image_paths)
+        draft = StackDraft(backend, command.name, image_paths, layouts)
         draft.warnings += warnings
         draft.deploy(command, held)
         draft.check()

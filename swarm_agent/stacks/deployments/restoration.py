@@ -93,22 +93,8 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
             warnings.append(
                 f"service {name} was changed after its last deployment, and the rollback undoes that change"
             )
-        if now:
-            warnings += _describe_other_data(now.spec, restored.spec)
     warnings += _describe_route_secrets(view, stack, plan, later)
     return plan._replace(warnings=warnings + plan.warnings, inputs=target.inputs)
-
-
-def _describe_other_data(present: ServiceSpec, restored: ServiceSpec) -> list[str]:
-    """Return a warning for each writable mount that returns to another volume or host path."""
-    mounts = defaults.container(present.task_template).mounts or ()
-    sources = {one.target: one.source for one in mounts if one.source and not one.read_only}
-    return [
-        f"service {present.name} returns to {one.source} at {one.target}, "
-        f"and no longer uses the data in {sources[one.target]}"
-        for one in defaults.container(restored.task_template).mounts or ()
-        if one.source and sources.get(one.target, one.source) != one.source
-    ]
 
 
 def plan_undo(view: View, stack: Stack) -> StackRestoration:

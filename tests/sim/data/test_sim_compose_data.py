@@ -189,10 +189,10 @@ def leave_database(c, folder="/srv/shop"):
     get_server(c).folders.databases.add(f"{folder}/postgres")
 
 
-async def use_database(c, folder, path="/srv/shop/postgres"):
+async def use_database(c, folder, path="/srv/shop/postgres", **more):
     """Follow the advice, and then return to the relative path."""
     for source in (path, "./postgres"):
-        assert (await deploy(c, folder, db=db(source)))["Warnings"] == []
+        assert (await deploy(c, folder, db=db(source, **more)))["Warnings"] == []
         await asyncio.sleep(30)
         (task,) = get_server(c).engine.running()
         assert [one["Source"] for one in task.body["HostConfig"]["Mounts"]] == [path]
@@ -248,10 +248,11 @@ def test_empty_start_can_be_undone(tmp_path, is_removed):
             await c.api("DELETE", "/swarm-agent/stacks/shop")
             with pytest.raises(ApiError, match=advice):
                 await deploy(c, folder, db=db("./postgres"))
-        await use_database(c, folder, f"{folder}/postgres")
+        labels = {"swarm-agent.leave-data": "shop_dir.postgres"}
+        await use_database(c, folder, f"{folder}/postgres", deploy={"labels": labels})
         if not is_removed:
-            undone = await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1, "DryRun": True})
-            assert f"no longer uses the data in {folder}/postgres" in str(undone["Warnings"])
+            with pytest.raises(ApiError, match=f"leave-data={folder}/postgres"):
+                await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1, "DryRun": True})
 
     play(story)
 

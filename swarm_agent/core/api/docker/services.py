@@ -65,7 +65,7 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
         raise HttpError(500, f"unrecognized rollback option {rollback}")
     if rollback == "previous":
         await request.parse_body(_decode_spec)  # like Docker, check the body but do not use it
-        return RollBackService(wanted, version)
+        return RollBackService(wanted, version, flag(request, "startable"))
     source = request.query.get("registryAuthFrom", "")
     if source not in ("", "spec", "previous-spec"):
         raise HttpError(400, f"invalid registryAuthFrom '{source}'")

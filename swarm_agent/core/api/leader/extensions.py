@@ -29,6 +29,7 @@ from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
 from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.records import Config, Content, Network, Node, Secret, Service
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.store import Group, Store, View
 
 T = TypeVar("T")
@@ -48,6 +49,9 @@ CheckedChange = (
     | ClusterSpec
 )
 AcceptedChange = AcceptedService | AcceptedRollback | Content
+LayoutReader = Callable[
+    [Reader, Sequence[ServiceSpec], Mapping[str, str], str], Awaitable[Mapping[str | None, ImageLayout]]
+]
 
 
 class Rule(Generic[R]):
@@ -88,6 +92,8 @@ class Admission:
     probes: tuple[Callable[[Reader, View, Sequence[Service], Mapping[str, str]], Awaitable[list[str]]], ...]
     """Checks of new services that wait for nodes or registries. Each gets the logins by service name, and
     returns warnings."""
+    image_readers: tuple[LayoutReader, ...]
+    """For updates of services that have data. Each gets the logins by service name, and a stack or ""."""
 
     # Changes to a service before it is stored.
     amendments: tuple[Callable[[View, Service, Sequence[Service]], Service], ...]

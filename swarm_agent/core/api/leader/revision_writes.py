@@ -84,6 +84,7 @@ def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delet
         private_ports.fit_to_revision(now, spec),
         revision,
         f"manually requested rollback to revision {revision.number}",
+        refuses_hold=True,
     )
 
 

@@ -14,7 +14,8 @@ from swarm_agent.core.control import filled_values, kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
-from swarm_agent.core.control.orchestrator import jobs
+from swarm_agent.core.control.left_data import bookkeeping, judge
+from swarm_agent.core.control.orchestrator import data_hold, jobs
 from swarm_agent.core.control.orchestrator.dependencies import cycle, record_return
 from swarm_agent.core.control.orchestrator.update import going, is_unfinished
 from swarm_agent.core.control.references import check_variables, dealt_with, must_be_kept, resolve_contents
@@ -23,6 +24,7 @@ from swarm_agent.core.control.revisions import carry_volumes, next_number, revis
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features, ports
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.labels import host_paths, http_routes, recommended, secret_env
 from swarm_agent.core.objects.labels.options import (
@@ -55,6 +57,7 @@ from swarm_agent.core.objects.stored.records import (
     ServiceEndpoint,
     UpdateStatus,
 )
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.store import Delete, Put, View
 from swarm_agent.core.store.uniqueness import ingress_network
 
@@ -109,10 +112,11 @@ def updated(
     *,
     versions: Mapping[str, int] | None = None,
     image_paths: tuple[str, ...] = (),
+    layout: ImageLayout | None = None,
 ) -> tuple[Service, Revision]:
     """A service after an update with an ``acceptable`` spec, as it would be stored, and its revision.
 
-    ``auth``: the registry credentials that came with the update, or "".
+    ``auth``: the registry credentials that came with the update, or "". ``layout``: of its image, if known.
     """
     check_changeable(now)
     if spec.name != now.spec.name:
@@ -125,12 +129,14 @@ def updated(
     contents = resolve_contents(view, spec, now, versions)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back
+    # A held revision has never run, so it is no way back.
+    earlier = _before(now, spec) if goes_on else now.previous_spec if data_hold.is_held(now) else None
     changed = msgspec.structs.replace(
         now,
         spec=spec,
-        previous_spec=(_before(now, spec) if goes_on else None) or now.spec,
+        previous_spec=earlier or now.spec,
         revision_id=revision.id,
-        previous_revision_id=now.previous_revision_id if goes_on else now.revision_id,
+        previous_revision_id=now.previous_revision_id if goes_on or earlier else now.revision_id,
         update_status=now.update_status if goes_on and going(now) else None,
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
@@ -140,6 +146,7 @@ def updated(
     changed = private_ports.remember_addresses(now, changed)
     changed = record_return(view, now, changed, revision, backend.now())
     changed = kept_paths.record_change(view, now, assign_logins(now, changed, auth), image_paths)
+    changed = bookkeeping.record_change(view, now, changed, revision, layout)
     if _runs_again(now, spec) and not _changes_only_protection(now, changed):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -152,12 +159,19 @@ def updated(
 
 
 def back_to(
-    backend: Leader, view: View, now: Service, spec: ServiceSpec, revision: Revision, message: str
+    backend: Leader,
+    view: View,
+    now: Service,
+    spec: ServiceSpec,
+    revision: Revision,
+    message: str,
+    *,
+    refuses_hold: bool,
 ) -> list[Put | Delete]:
-    """The writes of a rollback to ``spec`` and its ``revision``."""
+    """The writes of a rollback to ``spec`` and its ``revision``. ``refuses_hold``: see ``check_data_kept``."""
     check_changeable(now)
     must_be_kept(view, revision)
-    spec, revision = carry_volumes(view, now, spec, revision)
+    spec, revision = carry_volumes(view, now, bookkeeping.prepare_rollback(now, spec), revision)
     spec = filled_values.prepare_write(keep_live_count(spec, now.spec, rollback=True), now.spec)
     check_scalable(view, spec)
     known = view.revisions.get(revision.id) is not None
@@ -172,6 +186,9 @@ def back_to(
         update_status=None if defaults.is_job(spec) else status,
     )
     changed = kept_paths.record_change(view, now, assign_logins(now, changed))
+    changed = bookkeeping.record_change(view, now, changed, revision)
+    if refuses_hold:
+        check_data_kept(view, changed, revision)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -186,6 +203,18 @@ def _admit(admission: Admission, view: View, service: Service) -> Iterator[None]
     """Run the features' checks of a service around the core's own, which are in the block."""
     with admission.prefer_violations(view, service), admission.check_around(view, service):
         yield
+
+
+def check_data_kept(view: View, service: Service, revision: Revision) -> None:
+    """Refuse a change that the leader would hold. Docker's clients get a warning and a paused update."""
+    if reason := judge.describe_hold(view, service, revision):
+        refusal = FailedPrecondition(f"service {service.spec.name} stays as it is, because {reason}")
+        raise refusal.with_cause(Cause.LEAVES_DATA)
+
+
+def list_hold_warnings(view: View, service: Service) -> list[str]:
+    reason = judge.describe_hold(view, service)
+    return [f"the update pauses, because {reason}"] if reason else []
 
 
 def check_changeable(service: Service) -> None:
@@ -284,7 +313,8 @@ def warnings(backend: Leader, view: View, accepted: AcceptedService) -> list[str
     nodes = () if has_early_checks(service.spec.labels) else view.nodes.all()
     engines = (node.description.engine_version for node in nodes)
     return (
-        without_effect.in_service(service.spec)
+        list_hold_warnings(view, service)
+        + without_effect.in_service(service.spec)
         + name_servers.list_warnings(service.spec)
         + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
         + engine_needs.list_warnings(service.spec.task_template, engines)

@@ -8,7 +8,9 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.service_rows import (
     acceptable,
     back_to,
+    check_data_kept,
     created,
+    list_hold_warnings,
     resolved,
     updated,
     warnings,
@@ -29,6 +31,7 @@ from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, I
 from swarm_agent.core.objects.spec import name_servers
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.store import Delete, PendingView, Put, Store, View
 from swarm_agent.core.store.uniqueness import name_is_taken
 
@@ -74,17 +77,20 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         STACK_LABEL in spec.labels and spec.task_template.networks != command.spec.task_template.networks
     )
 
+    layout = await _read_layout(backend, spec, command.registry_auth)
+
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
         private_ports.check_update(now.spec, spec)
         view, replaced = _remove_replaced(backend.store, command.replaces)
         changed, revision = updated(
-            backend, view, now, spec, command.registry_auth
+            backend, view, now, spec, command.registry_auth, layout=layout
         )  # secret tracking may have changed ``now``
         changed = _amend(backend, view, changed, replaced)
         if changed.stopped_at:  # ``docker stack deploy`` and ``docker service scale`` are updates too
             changed = stopping.resume(changed, backend.now())
         if command.startable:
+            check_data_kept(view, changed, revision)
             backend.admission.check(view, DeclaredService(now, changed))
         known = backend.store.revisions.get(revision.id) is not None
         return [
@@ -110,6 +116,13 @@ async def _probe(backend: Leader, command: CreateService, service: Service) -> l
         for probe in backend.admission.probes:
             warnings += await probe(backend, view, [service], {name: command.registry_auth})
     return warnings
+
+
+async def _read_layout(backend: Leader, spec: ServiceSpec, auth: str) -> ImageLayout | None:
+    for read in backend.admission.image_readers:
+        if layout := (await read(backend, [spec], {spec.name or "": auth}, "")).get(spec.name):
+            return layout
+    return None
 
 
 def _amend(backend: Leader, view: View, service: Service, replaced: list[Service]) -> Service:
@@ -149,14 +162,15 @@ async def roll_back(backend: Leader, command: RollBackService) -> Response:
         if now.previous_spec is None or before is None:
             raise FailedPrecondition(f"service {now.id} does not have a previous spec")
         spec, notices[:] = private_ports.keep_private(now.previous_spec, now.spec)
-        return back_to(backend, backend.store, now, spec, before, "manually requested rollback")
+        message = "manually requested rollback"
+        return back_to(backend, backend.store, now, spec, before, message, refuses_hold=command.startable)
 
     usage = backend.controllers.usage
     id_ = resolve_as_docker(backend.store, Service, command.service).id
     set_result(backend, lambda: json_response({"Warnings": notices or None}))
     await write_spec(backend, Service, id_, command.version, id_, change)
     if (service := backend.store.services.get(id_)) is not None:
-        notices += list_rollback_warnings(service)
+        notices += list_hold_warnings(backend.store, service) + list_rollback_warnings(service)
         notices += backend.admission.list_warnings(backend.store, AcceptedRollback(usage, service))
     return json_response({"Warnings": notices or None})
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.left_data import judge
 from swarm_agent.core.control.names import meant, named_service
 from swarm_agent.core.control.orchestrator.restart import ended_at, restart
 from swarm_agent.core.control.revisions import same_but_placement
@@ -217,13 +218,18 @@ def record_run(p: Transaction, task: Task) -> None:
 def apply_fallback(p: Transaction, service: Service) -> Service:
     """Return the service with the revision that serves while the current one is held back, or else unchanged.
 
-    A revision that has never run is held back while it waits for a job, or is paused for lack of a node.
+    A revision is held back if it would leave data behind. One that has never run is also held back while it
+    waits for a job, or is paused for lack of a node.
     The result is for decisions about tasks and must not be stored.
     """
-    if not (_list_awaited(service) or is_unplaceable(service)) or defaults.is_job(service.spec):
+    may_wait = (_list_awaited(service) or is_unplaceable(service)) and not defaults.is_job(service.spec)
+    if not (may_wait or judge.is_unproven(service, service.revision_id)):
         return service
     if service.revision_id not in p.fallbacks:
-        p.fallbacks[service.revision_id] = _find_fallback(p, service)
+        if service.replica_data is not None and judge.describe_hold(p.view, service):
+            p.fallbacks[service.revision_id] = service.replica_data.revision_id
+        else:
+            p.fallbacks[service.revision_id] = _find_fallback(p, service) if may_wait else ""
     revision = p.view.revisions.get(p.fallbacks[service.revision_id])
     if revision is None:
         return service

@@ -18,6 +18,7 @@ from swarm_agent.core.control.controller import (
 )
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator import (
+    data_hold,
     dependencies,
     global_,
     job_timeout,
@@ -265,6 +266,7 @@ def _asks_anew(change: Change) -> bool:
         or (old.retried_at, old.started_at) != (new.retried_at, new.started_at)
         or old.spec.labels != new.spec.labels
         or old.spec.update_config != new.spec.update_config
+        or data_hold.is_held(old) != data_hold.is_held(new)
         or (going(old) and not going(new))  # tasks that the update would have replaced must start after all
     )
 
@@ -287,7 +289,8 @@ def reconcile_service(tx: Transaction, service_id: str) -> Steps:
 def _reconcile_running(tx: Transaction, stored: Service) -> Steps:
     """Repair the existing slots, scale, update, and delete old history, in this order."""
     stored = update_trial.review_trial(tx, update.resume_with_volume(tx, stored))
-    # While a new revision waits for a job, the service is reconciled with the revision that still serves.
+    stored = data_hold.review(tx, stored)
+    # While a new revision is held back, the service is reconciled with the revision that still serves.
     service = dependencies.apply_fallback(tx, stored)
     index = yield from survey(tx, service)
     queued = yield from _repair_slots(tx, service, index)

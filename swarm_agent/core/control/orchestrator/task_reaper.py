@@ -116,6 +116,11 @@ def reap_revisions(p: Transaction, service_id: str) -> None:
     used = {t.revision_id for t in p.view.tasks.by("service", service_id)}
     if service is not None:
         used |= {service.revision_id, service.previous_revision_id}
+        used.update(
+            one.revision_id
+            for one in (service.replica_data, service.replica_data and service.replica_data.earlier)
+            if one
+        )
     revisions = sorted(found, key=lambda r: (r.version == 0, r.created_at))
     spare = [r for r in revisions if r.id not in used]
     surplus = len(spare) if service is None else max(0, len(spare) - KEPT_REVISIONS)

@@ -15,6 +15,7 @@ import msgspec
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
+from swarm_agent.core.control.left_data import bookkeeping
 from swarm_agent.core.control.orchestrator import dependencies, global_, protection, upgrades
 from swarm_agent.core.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
@@ -310,7 +311,7 @@ def _roll_back(p: Transaction, service: Service, before: Revision, cause: Update
             stored_cause=cause,
         ),
     )
-    p.put(assign_logins(service, restored))
+    p.put(bookkeeping.record_undo(service, assign_logins(service, restored), p.now))
     p.more(Key(KeyKind.SERVICE, service.id))
 
 

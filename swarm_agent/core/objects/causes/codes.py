@@ -38,6 +38,7 @@ class Cause(StrEnum):
     NO_PROGRESS = "no_progress"
     ROUTE_ERRORS = "route_errors"  # its tasks fail the requests that the previous ones served
     DEPENDENCY = "dependency"  # a job that it waits for failed or took too long
+    LEAVES_DATA = "leaves_data"  # the new revision would leave data behind; also of an API error
     # of a failed release, besides those of an update
     READY_PATH = "ready_path"  # its tasks listen, but fail the request that checks them
     # of a node that is down

@@ -50,9 +50,9 @@ def list_opened(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
         source, path = servers.locate(servers.combine_settings(container, {}).mounts, directory)
         if mount := next((one for one in written.values() if one.source == source), None):
             is_known = not re.search("[$`]", str(path))  # a shell may give each task its own
-            return {ServerDirectory(program, _locate(mount, str(path))): mount} if is_known else {}
+            return {ServerDirectory(program, locate_storage(mount, str(path))): mount} if is_known else {}
     usual = (mount for target, mount in written.items() if _USUAL.fullmatch(str(target)))
-    return {ServerDirectory(program, _locate(one, _find_folder(container, one))): one for one in usual}
+    return {ServerDirectory(program, locate_storage(one, _find_folder(container, one))): one for one in usual}
 
 
 def _find_directory(server: servers.DatabaseServer, container: ContainerSpec) -> PurePosixPath | None:
@@ -122,8 +122,8 @@ def _is_in_memory(mount: Mount) -> bool:
     return _get_local_options(mount).get("type") == "tmpfs"
 
 
-def _locate(mount: Mount, path: str) -> str:
-    """A volume with a device is only a name for that device, and two stacks may name it differently."""
+def locate_storage(mount: Mount, path: str) -> str:
+    """Return one name for a path in a mount, because a volume with a device only stands for that device."""
     options = _get_local_options(mount)
     address = re.search(r"\baddr=([^,]*)", options.get("o", ""))
     storage = (address[1] if address else "") + options.get("device", "") or mount.source or ""

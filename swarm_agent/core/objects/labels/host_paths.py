@@ -55,6 +55,18 @@ def parse_paths(value: str) -> tuple[str, ...]:
     return tuple(normalise_source(unquote(entry)) for entry in _split(value))
 
 
+def parse_names(value: str) -> tuple[str, ...]:
+    """Return the volumes and host paths in a list. Raises ValueError."""
+    names = list(map(unquote, _split(value)))
+    if not all(names):
+        raise ValueError("it must list volumes or host paths, separated by commas")
+    return tuple(normalise_source(name) if name.startswith("/") else name for name in names)
+
+
+def format_names(names: Iterable[str]) -> str:
+    return ",".join(sorted(set(map(_escape, names))))
+
+
 def parse_devices(value: str) -> tuple[DeviceMapping, ...]:
     return tuple(build_device(*map(unquote, split_device(entry))) for entry in _split(value))
 

@@ -44,6 +44,7 @@ SECRET_LABELS = frozenset(PREFIX + key for key, one in OPTIONS.items() if one.se
 DEFAULTS = f"{PREFIX}defaults"
 DATA_PLACEMENT = f"{PREFIX}placement.data"
 INTERRUPTIBLE = f"{PREFIX}interruptible"
+LEAVE_DATA = f"{PREFIX}leave-data"
 LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
@@ -152,6 +153,7 @@ class Options(NamedTuple):
     defaults: str = "docker"
     logs: str = "rotate"
     ephemeral_volumes: tuple[str, ...] = ()  # paths, or "all"
+    leave_data: tuple[str, ...] = ()  # volumes and host paths
     unread_image: str = ""
     secret_env: SecretVariables = ()  # with the secrets as the label names them
     secrets: str = "pin"  # default for references without a label of their own: pin or track

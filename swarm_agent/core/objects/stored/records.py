@@ -53,6 +53,7 @@ from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.receipt_records import WriteReceipt
+from swarm_agent.core.objects.stored.replica_records import ImageLayout, ReplicaData
 from swarm_agent.core.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, StateBackup
 from swarm_agent.core.objects.underlay import DEFAULT_ADDR_POOL, Underlay
@@ -407,6 +408,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     # An update has returned to this revision, whose earlier runs then do not count; level 15
     returned_to: str = ""
     returned_at: int = 0
+    replica_data: ReplicaData | None = None  # level 16: read it with ``core.control.left_data``
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------
@@ -417,6 +419,7 @@ class ContainerStatus(Part, frozen=True, kw_only=True):
     has_started: bool | None = None  # it, or its init container; None: not reported; level 16
     image_paths: tuple[str, ...] = ()  # those of its image that the spec does not mount; level 15
     anonymous_paths: tuple[str, ...] = ()  # whose data the next task inherits; level 15
+    layout: ImageLayout | None = None  # level 16; None if it is empty
 
 
 class NetworkAddress(Part, frozen=True, kw_only=True):

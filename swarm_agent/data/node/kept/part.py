@@ -73,7 +73,7 @@ class NodeKeptVolumes(NodePart):
             return mounts
         unrecorded = sorted(kept.keys() & set(map(kept_volumes.normalize, found)).difference(recorded))
         if unrecorded and context.keeping.awaits_record:
-            raise UnrecordedPaths(tuple(unrecorded))
+            raise UnrecordedPaths(tuple(unrecorded), config)
         await self._keeper.prepare(context.task, context.donor, kept)
         others = [one for one in mounts if kept_volumes.normalize(one["Target"]) not in kept]
         return others + [self._build_mount(mount) for mount in kept.values()]

@@ -35,7 +35,7 @@ from swarm_agent.stacks.compose.relative.paths import NeededMounts
 from swarm_agent.stacks.compose.relative.sent_files import MountConsent
 from swarm_agent.stacks.compose.sources import Remark, Sources
 from swarm_agent.stacks.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.stacks.planning import databases, renamed_stacks, selection, stack_warnings, start_warnings
+from swarm_agent.stacks.planning import renamed_stacks, selection, stack_warnings, start_warnings
 
 
 class PreparedStack(NamedTuple):
@@ -188,9 +188,6 @@ class StackPreparation:
             warnings += stack_warnings.list_unmet(store, spec)
             cautions += renamed_stacks.list_warnings(store, project.name, spec)
             cautions += start_warnings.list_exited_workers(store, spec.services)
-            cautions += databases.list_replaced_volumes(
-                store, replace(spec, services=project.list_deployed())
-            )
             spec = replace(spec, origins=validation.list_origins(project))
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
         scattered = {s.name for s in labelled if self._is_managing and is_scattered(self._backend.store, s)}

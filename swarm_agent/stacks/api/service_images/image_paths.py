@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
-from swarm_agent.core.objects.databases.undeclared import list_undeclared
+from swarm_agent.core.objects.databases.undeclared import build_layout, list_undeclared, runs_same_program
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import PREFIX
@@ -15,6 +15,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.stored.replica_records import ImageLayout
 from swarm_agent.core.store import View
 from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.map.homes import wants_one_node
@@ -36,6 +37,33 @@ async def read_image_paths(
             paths = (*facts.volumes, *list_undeclared(spec.task_template, facts.build_config(), ()))
             found[spec.name] = tuple(kept_volumes.list_unmounted_paths(spec.task_template, paths))
     return found
+
+
+async def read_layouts(
+    backend: Reader, specs: Sequence[ServiceSpec], logins: Mapping[str, str], stack: str
+) -> dict[str | None, ImageLayout]:
+    """Return by service name where the new images of services with data keep it, as far as they are read."""
+    specs = [spec for spec in specs if _may_move_data(backend.store, spec)]
+    images = await read_image_facts(backend, specs, logins, stack=stack) if specs else {}
+    return {
+        spec.name: build_layout(spec.task_template, facts.build_config())
+        for spec in specs
+        if (facts := images.get(get_image(spec)))
+    }
+
+
+def _may_move_data(view: View, spec: ServiceSpec) -> bool:
+    """Return whether the stored layout cannot show where a service with data would have it."""
+    stored = next(view.services.by("name", (spec.name or "").lower()), None)
+    if (
+        stored is None
+        or stored.replica_data is None
+        or (old := view.revisions.get(stored.replica_data.revision_id)) is None
+    ):
+        return False
+    before, after = old.template, spec.task_template
+    has_same_mounts = defaults.container(before).mounts == defaults.container(after).mounts
+    return not runs_same_program(before, after) or not (stored.replica_data.layout or has_same_mounts)
 
 
 async def read_for_stack(backend: Reader, command: ApplyStack) -> ImagePaths:

@@ -378,12 +378,6 @@ class MountResolver:
             self._notes.append(
                 path.remark(f"has symbolic links whose targets are not sent: {join_names(outside)}")
             )
-        if path.volume in self._deployed.mounted and path.volume != volume:
-            self._warn(
-                path,
-                f"is now sent from this machine, and is mounted instead of volume {path.volume}. That "
-                "volume keeps its data",
-            )
         if not path.is_writable:
             return
         if unknown := self._look_up(path.absolute).unknown:
@@ -392,7 +386,6 @@ class MountResolver:
                 f"is sent from this machine, but may also exist on {join_names(unknown)}, which did not "
                 "respond",
             )
-        self._warn_of_replaced(path)
 
     def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> str:
         """Return the volume that receives the files; "" if they are read-only. Raises InvalidSpec."""
@@ -552,21 +545,15 @@ class MountResolver:
         if is_new and (former := list(filter(path.resembles, self._deployed.abandoned))):
             advice = "If your data is there, mount that path instead"
             self._warn(path, f"starts empty, but a removed service used {join_names(former)}. {advice}")
-        self._warn_of_replaced(path)
 
     def _warn_of_covering(self, path: MountedPath) -> None:
-        if volume := self._deployed.find_covered(path):
+        """The leader holds a writable mount in that place."""
+        if not path.is_writable and (volume := self._deployed.find_covered(path)):
             text = (
                 f"is a new mount inside volume {volume}, and hides what the service has written there. If "
                 "the service needs that data, remove this mount"
             )
             self._cautions.append(path.remark(text))
-
-    def _warn_of_replaced(self, path: MountedPath) -> None:
-        for source in dict.fromkeys(self._deployed.list_replaced(path)):
-            self._warn(
-                path, f"replaces the host path {source}. If your data is there, mount that path instead"
-            )
 
     def _warn_of_nesting(self) -> None:
         for outer in self._data:

@@ -494,6 +494,7 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
     answered |= {pair for pair in watched if pair[0] == KeyKind.HOST_NAME}
     # and these need nodes that name volumes: test_sim_kept_volumes.py
     answered |= {pair for pair in watched if pair[0] in (KeyKind.KEPT_PATHS, KeyKind.REMOVED_VOLUMES)}
+    answered |= {pair for pair in watched if pair[0] == KeyKind.REPLICA_DATA}  # test_sim_left_data.py
     answered |= {
         pair for pair in watched if pair[0] in (KeyKind.CLAIM, KeyKind.VOLUME, KeyKind.MANAGED_VOLUME)
     }

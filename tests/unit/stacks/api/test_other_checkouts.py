@@ -31,7 +31,7 @@ def test_placeholder_does_not_replace_the_deployed_directory(run, mount, survey)
         shop.surveys[first] = survey
         assert "nothing has changed" in await release(shop, 2, mount, "uploads/error.log")
         assert shop.sources == [str(first)]
-        await shop.mount(f"{shop.folder}/uploads:/uploads")
+        await shop.mount(f"{shop.folder}/uploads:/uploads", more=test_relative_mounts.leave(first))
         await release(shop, 2, mount)
         assert shop.sources == [f"{shop.folder}/uploads"]
 

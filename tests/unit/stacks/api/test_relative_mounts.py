@@ -68,6 +68,11 @@ class Checkout(Shop):
         return {one.target: Path(one.source) for one in await contents.provide(task, revision)}
 
 
+def leave(name):
+    """Return the setting that confirms a change of a mount."""
+    return f"deploy: {{labels: {{swarm-agent.leave-data: '{name}'}}}}"
+
+
 @pytest.fixture
 def run(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("swarm_agent.core.agent.tasks.tmpfs_files._mount", lambda _: None)
@@ -207,7 +212,8 @@ def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
         shop.surveys[shop.folder / "data"] = {"present": ("host2",)}
         await shop.mount("./data:/data")
         assert shop.sources == ["shop_dir.data"]
-        assert "instead of volume shop_dir.data" in await shop.mount("./data:/data:ro")
+        assert "swarm-agent.leave-data=shop_dir.data" in await shop.mount("./data:/data:ro")
+        await shop.mount("./data:/data:ro", more=leave("shop_dir.data"))
         assert list(await shop.provide()) == ["/data"]
 
     run(story)

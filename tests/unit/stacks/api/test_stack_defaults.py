@@ -289,19 +289,3 @@ def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
         assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
 
     shop(story)
-
-
-def test_plan_names_the_data_of_a_removed_anonymous_mount(shop):
-    async def story(s):
-        upgrade_nodes(s)
-        s.write("compose.yaml", "services: {web: {image: registry.test/web:1, volumes: [/own]}}")
-        await s.deploy()
-        s.home.backend.settle()
-        s.write("compose.yaml", "services: {web: {image: registry.test/web:2, volumes: [/own]}}")
-        assert "/own" not in await s.ctl("plan", "shop", "--strict")
-        s.write("compose.yaml", "services: {web: {image: registry.test/web:2}}")
-        (warning,) = (await s.ctl("plan", "shop", "--json")).split('"Warnings"')[1:]
-        assert "/own is no longer mounted, but is kept for seven days" in warning
-        assert s.home.backend.registry_reads == []
-
-    shop(story)

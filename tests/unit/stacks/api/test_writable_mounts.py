@@ -71,16 +71,14 @@ def test_folder_keeps_what_the_service_writes(run):
         await start_and_survey(shop)
         (volume / "state").write_text("kept")
         shop.put("conf/app.conf", b"two")
-        assert "is mounted instead of volume" not in await shop.mount("./conf:/conf", more="scale: 2")
+        assert "exit" not in await shop.mount("./conf:/conf", more="scale: 2")
         await start(shop)
         assert [(volume / name).read_text() for name in ("app.conf", "state")] == ["two", "kept"]
         (shop.folder / "conf/app.conf").unlink()
         await shop.mount("./conf:/conf")
         assert shop.sources == [VOLUME]
         shop.put("conf/app.conf", b"three")
-        assert f"is mounted instead of volume {VOLUME}. That volume keeps its data" in await shop.mount(
-            "./conf:/conf:ro"
-        )
+        assert f"swarm-agent.leave-data={VOLUME}" in await shop.mount("./conf:/conf:ro")
 
     run(story)
 
@@ -128,9 +126,7 @@ def test_file_keeps_what_the_service_writes(run):
         await start(shop)
         assert file.read_text() == "edited"
         assert [one.read_text() for one in (volume / ".swarm-agent-replaced").glob("file.*")] == ["keys"]
-        assert f"is mounted instead of volume {name}. That volume keeps its data" in await shop.mount(
-            "./acme.json:/a:ro"
-        )
+        assert f"swarm-agent.leave-data={name}" in await shop.mount("./acme.json:/a:ro")
 
     run(story)
 

@@ -23,7 +23,7 @@ def roll_back(client: Client, service: Json, number: int | None, force: Json) ->
         return {"changed": False, "changes": [], "service": service}, []
     answer = None
     if number is None:
-        query = {"version": service["Version"]["Index"], "rollback": "previous", **force}
+        query = {"version": service["Version"]["Index"], "rollback": "previous", "startable": "1", **force}
         answer = client.change("POST", f"/services/{service['ID']}/update", query, service["Spec"])
     else:
         client.change("POST", f"/swarm-agent/services/{service['ID']}/rollback", {"to": number, **force})

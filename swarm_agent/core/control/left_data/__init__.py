@@ -1,0 +1,1 @@
+"""Keeps a change of a service from taking data away from its replicas."""

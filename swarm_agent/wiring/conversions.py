@@ -7,6 +7,7 @@ from functools import partial
 from swarm_agent.core.manager.extensions import ManagerMigrations
 from swarm_agent.core.migrations import causes, certificates, conversion, rows
 from swarm_agent.core.migrations.conversion import RowConversion
+from swarm_agent.core.migrations.filled_values import record_defaults, remove_defaults
 from swarm_agent.core.objects.stored.records import Attachment, Node, Service, Stack, Task
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.data import migrations as data
@@ -25,8 +26,10 @@ CONVERSIONS: tuple[RowConversion, ...] = (
     RowConversion(Service, data.convert_paused_update),
     RowConversion(Service, causes.convert_update),
     RowConversion(Service, rows.convert_logins),
-    RowConversion(Service, rows.convert_service_specs),
-    RowConversion(Stack, rows.convert_stack_specs),
+    RowConversion(Service, partial(rows.convert_service_specs, record_defaults), is_below_previous=True),
+    RowConversion(Service, partial(rows.convert_service_specs, remove_defaults)),
+    RowConversion(Stack, partial(rows.convert_stack_specs, record_defaults), is_below_previous=True),
+    RowConversion(Stack, partial(rows.convert_stack_specs, remove_defaults)),
     RowConversion(Stack, stacks.convert_deployments),
 )
 

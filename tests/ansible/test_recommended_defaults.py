@@ -178,9 +178,7 @@ def lists(swarm, monkeypatch):
 
 def test_lists_leave_a_service_as_an_earlier_release_filled_it_in(lists):
     def fill(spec):
-        filled = {"swarm-agent.logs": "rotate", "swarm-agent.volume-affinity": "require"}
-        spec["Labels"] |= {"swarm-agent.defaults": "recommended", **filled}
-        spec["SwarmAgentDefaults"] = {"Labels": list(filled)}
+        spec["Labels"] |= {"swarm-agent.defaults": "recommended"}
         kept = {"Type": "volume", "Source": build_name("web", "/uploads"), "Target": "/uploads"}
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [kept]
 

@@ -21,6 +21,25 @@ from tests.fixtures.releases.resume import resume_swarm, write_files
 __all__ = ["RELEASES", "check_state", "install", "load_fixture", "open_store", "resume_swarm", "write_files"]
 
 RELEASES = sorted(path.name.partition(".")[0] for path in FIXTURES.glob("*.xz"))
+FILLED_LABELS = (
+    "health.start-timeout",
+    "logs",
+    "ready-path",
+    "update.route-errors",
+    "volume-affinity",
+    "unread-image",
+)
+
+
+def omit_filled(services):
+    """Remove from the response of a release what the conversion removes: the defaults that it filled in."""
+    for spec in (one[key] for one in services for key in ("Spec", "PreviousSpec") if key in one):
+        if spec["Labels"].get("swarm-agent.defaults") == "recommended":
+            for name in FILLED_LABELS:
+                spec["Labels"].pop(f"swarm-agent.{name}", None)
+            if spec.get("UpdateConfig", {}).get("Order") == "start-first":
+                del spec["UpdateConfig"]
+    return services
 
 
 @functools.cache

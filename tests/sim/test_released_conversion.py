@@ -119,7 +119,7 @@ def test_restore_converts_before_it_returns():
         options = RecoverOptions(advertise_addr=host.addr)
         await host.process.run(host.daemon.host.recover(options, fixture["backup"], fixture["backup_key"]))
         assert not c.store.awaits_conversion
-        assert c.service("wiki_front").spec.defaulted.update_order
+        assert c.service("wiki_front").spec.update_config is None
         assert c.store.stacks.get("news").deployments[1].blamed == "news_app"
 
     simulate(story)

@@ -17,7 +17,7 @@ from swarm_agent.data.departures.data import list_anonymous
 from tests.lib.deployments.clients import PLUGINS
 from tests.lib.deployments.stories import Story
 from tests.lib.deployments.swarm import Swarm
-from tests.lib.released_state import load_fixture, resume_swarm
+from tests.lib.released_state import load_fixture, omit_filled, resume_swarm
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_project import Project
 
@@ -119,7 +119,9 @@ def test_upgrade_and_redeployment_replace_no_task(swarm):
 
     swarm.sleep(60)
     swarm.assert_nothing_has_changed()
-    assert list_specs(swarm.call("GET", "/services")) == list_specs(swarm.fixture["api"]["/services"])
+    assert list_specs(swarm.call("GET", "/services")) == list_specs(
+        omit_filled(swarm.fixture["api"]["/services"])
+    )
     assert "needs_program" not in swarm.apply("swarm_upgrade_info")
 
     workloads = swarm.fixture["workloads"]

@@ -9,7 +9,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.objects.stored.records import Attachment
 from swarm_agent.version import compute_version
-from tests.lib.released_state import RELEASES, load_fixture, resume_swarm
+from tests.lib.released_state import RELEASES, load_fixture, omit_filled, resume_swarm
 from tests.lib.responses import find_losses
 from tests.lib.sim_cluster import simulation
 
@@ -29,7 +29,7 @@ def load_lasting(release):
             (node.get("ManagerStatus") or {}).pop("Reachability", None)
         elif release == FORMAT_1:  # it showed the swarm's root for every node
             del node["Description"]["TLSInfo"]["TrustRoot"]
-    for service in fixture["api"]["/services"]:
+    for service in omit_filled(fixture["api"]["/services"]):
         if (service.get("UpdateStatus") or {}).get("State") == "updating":
             del service["UpdateStatus"]
     tasks = fixture["api"]["/tasks"]

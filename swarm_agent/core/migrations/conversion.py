@@ -43,12 +43,14 @@ class RowConversion(NamedTuple):
 
     kind: type[Record]
     convert: Callable[[Any, Any, int], Any]
+    is_below_previous: bool = False  # it would misread the rows of the previous release and of this one
 
 
 def list_writes(conversions: Sequence[RowConversion], store: Store, now: int) -> list[Put]:
     """Return a write for each row in an old form, in the order in which the conversions name their kinds."""
     if features.is_upgraded(store.feature_level):
         return []
+    conversions = [one for one in conversions if store.awaits_conversion or not one.is_below_previous]
     view, writes = PendingView(store), []
     for kind in dict.fromkeys(one.kind for one in conversions):
         steps = [one.convert for one in conversions if one.kind is kind]

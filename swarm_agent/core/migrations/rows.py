@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.core.control.filled_values import record_defaults
 from swarm_agent.core.control.service_logins import get_registry
 from swarm_agent.core.objects.errors import UNDECODABLE, InvalidSpec
 from swarm_agent.core.objects.registries import registry_of, scope_of
+from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.deployment_records import DeployedService
 from swarm_agent.core.objects.stored.records import Node, Service, Stack
 from swarm_agent.core.store import View
+
+SpecConversion = Callable[[ServiceSpec], ServiceSpec]
 
 
 def convert_trouble(_view: View, node: Node, _now: int) -> Node:
@@ -51,24 +54,24 @@ def _read_server(header: str) -> str | None:
         return None
 
 
-def convert_service_specs(_view: View, service: Service, _now: int) -> Service:
-    previous = service.previous_spec and record_defaults(service.previous_spec)
-    return replace(service, spec=record_defaults(service.spec), previous_spec=previous)
+def convert_service_specs(convert: SpecConversion, _view: View, service: Service, _now: int) -> Service:
+    previous = service.previous_spec and convert(service.previous_spec)
+    return replace(service, spec=convert(service.spec), previous_spec=previous)
 
 
-def convert_stack_specs(_view: View, stack: Stack, _now: int) -> Stack:
+def convert_stack_specs(convert: SpecConversion, _view: View, stack: Stack, _now: int) -> Stack:
     """Convert the specs that an export shows, and those that a rollback restores."""
+
+    def convert_deployed(state: DeployedService) -> DeployedService:
+        return replace(state, spec=convert(state.spec))
+
     deployments = tuple(
         replace(
             one,
-            services={name: _convert_deployed(state) for name, state in one.services.items()},
-            before={name: state and _convert_deployed(state) for name, state in one.before.items()},
+            services={name: convert_deployed(state) for name, state in one.services.items()},
+            before={name: state and convert_deployed(state) for name, state in one.before.items()},
         )
         for one in stack.deployments
     )
-    spec = replace(stack.spec, services=tuple(map(record_defaults, stack.spec.services)))
+    spec = replace(stack.spec, services=tuple(map(convert, stack.spec.services)))
     return replace(stack, spec=spec, deployments=deployments)
-
-
-def _convert_deployed(state: DeployedService) -> DeployedService:
-    return replace(state, spec=record_defaults(state.spec))

@@ -1,4 +1,4 @@
-"""Applies ``compose.filled_specs`` to a stack's services, and to a single service for the modules."""
+"""Applies ``compose.filled_mounts`` to a stack's services, and to a single service for the modules."""
 
 from __future__ import annotations
 
@@ -11,31 +11,26 @@ from swarm_agent.access.policy.admission import check_ownership
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.routing import RouteClass
-from swarm_agent.core.control import filled_values
 from swarm_agent.core.http.server import Request, Response, json_response
 from swarm_agent.core.objects.labels.options import DEFAULTS, options
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec, UpdateConfig
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.store import Store, View
-from swarm_agent.stacks.compose.filled_specs import complete_partial, keep_filled
+from swarm_agent.stacks.compose.filled_mounts import keep_mounts
 
 
 def complete_stack(store: Store, stack: StackSpec) -> StackSpec:
-    """Return the stack with the filled values of its stored services."""
+    """Return the stack with the filled mounts of its stored services."""
     for spec in stack.services:  # the later steps read all services' labels, and could not name the service
         with name_errors("service", spec):
             options(spec.labels)
-    services = []
-    for spec in stack.services:
-        stored = find_stored(store, spec)
-        kept = keep_filled(spec, stored)
-        services.append(filled_values.prepare_write(kept, stored))
+    services = (keep_mounts(spec, find_stored(store, spec)) for spec in stack.services)
     return replace(stack, services=tuple(services))
 
 
 async def complete_service(backend: Reader, request: Request) -> Response:
-    """Return the spec with the filled values of the stored service, and change nothing.
+    """Return the spec with the filled mounts of the stored service, and change nothing.
 
     With ``partial``, an omitted update or rollback order keeps its stored value.
     """
@@ -51,9 +46,14 @@ async def complete_service(backend: Reader, request: Request) -> Response:
     if stored is not None and DEFAULTS in stored.labels:
         spec = replace(spec, labels={DEFAULTS: stored.labels[DEFAULTS], **spec.labels})
     if stored is not None and flag(request, "partial"):
-        spec = complete_partial(spec, stored)
-    spec = keep_filled(spec, stored)
-    return json_response(msgspec.to_builtins(filled_values.prepare_write(spec, None)))
+        update = _keep_order(spec.update_config, stored.update_config)
+        rollback = _keep_order(spec.rollback_config, stored.rollback_config)
+        spec = replace(spec, update_config=update, rollback_config=rollback)
+    return json_response(msgspec.to_builtins(keep_mounts(spec, stored)))
+
+
+def _keep_order(config: UpdateConfig | None, stored: UpdateConfig | None) -> UpdateConfig | None:
+    return config if config is None or config.order or stored is None else replace(config, order=stored.order)
 
 
 def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:

@@ -51,7 +51,7 @@ ROUTES = (
           "Get the convergence progress of services", [stack_views.ProgressView],
           query=("services", "revision", "run", "log")),
     route(MANAGER, RELEASER, "POST /swarm-agent/service-defaults", filled_services.complete_service,
-          "Add the defaults that 0.12 or earlier stored in a service to its new spec", specs.ServiceSpec,
+          "Add the mounts that 0.12 or earlier stored in a service to its new spec", specs.ServiceSpec,
           takes=specs.ServiceSpec, query=("partial",)),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", stack_views.ComposeReadView,

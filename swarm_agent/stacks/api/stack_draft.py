@@ -17,7 +17,6 @@ from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.control import private_ports, slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
-from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.left_data import bookkeeping
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
@@ -572,9 +571,6 @@ class StackDraft:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
-                if list_filled(service.spec) != list_filled(there.spec):  # a default is now stated
-                    recorded = msgspec.structs.replace(there.spec, defaulted=service.spec.defaulted)
-                    there = msgspec.structs.replace(there, spec=recorded)
                 view.put(
                     there if versions is None else msgspec.structs.replace(there, tracked=service.tracked)
                 )

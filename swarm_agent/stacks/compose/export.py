@@ -38,7 +38,6 @@ from swarm_agent.core.objects.spec.specs import (
 )
 from swarm_agent.stacks.compose import stack_defaults
 from swarm_agent.stacks.compose.conventions import may_finish
-from swarm_agent.stacks.compose.filled_specs import omit_filled
 from swarm_agent.stacks.compose.nodes import unquoted_value
 
 _PREDEFINED = ("host", "none", "bridge")
@@ -52,7 +51,7 @@ _RECURSIVE = {
 def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable[NetworkCreate]) -> str:
     """YAML of a stack. ``services`` refer to networks by name. Secrets and configs exist already, and are declared as such."""
     project = _Project(stack, {network.name or "": network for network in networks})
-    services = [_omit_conventions(omit_filled(spec)) for spec in services]
+    services = [_omit_conventions(spec) for spec in services]
     shown = {project.short("services", spec.name): project.service(spec) for spec in services}
     sections = {
         "networks": project.networks,

@@ -22,11 +22,10 @@ from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.options import START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.stacks.deployments.upgrade_labels import states_start_timeout
 
 ERRORS_FOR = 30 * defaults.SECOND
 PEERS_FOR = 30 * defaults.SECOND  # its database may have been restarted too
@@ -64,7 +63,7 @@ def _find_failure_time(service: Service, task: Task) -> int:
     start_period = (check and check.start_period) or 0
     if task.status.cause != Cause.STILL_UNHEALTHY:
         return get_error_deadline(spec, task)
-    if upgrades.is_upgrade(task) or states_start_timeout(spec):
+    if upgrades.is_upgrade(task) or START_TIMEOUT in spec.labels:
         return 0
     return task.updated_at if start_period and options(spec.labels).routes else 0
 

@@ -18,12 +18,11 @@ from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.labels.options import INTERRUPTIBLE
+from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, START_TIMEOUT
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments.upgrade_labels import states_start_timeout
 
 UPGRADE_OUTAGE = 2 * MINUTE
 UNHEALTHY_OUTAGE = 90 * SECOND
@@ -53,7 +52,7 @@ def find_outage(view: View, service: Service, now: int) -> ReleaseOutage | None:
         task, down_for = newest(slot), _measure_outage(service, slot, now)
         if upgrades.is_upgrade(task):
             limit, cause = UPGRADE_OUTAGE, f"its new image {MAY_UPGRADE}"
-        elif task.status.cause == Cause.STILL_UNHEALTHY and not states_start_timeout(spec):
+        elif task.status.cause == Cause.STILL_UNHEALTHY and START_TIMEOUT not in spec.labels:
             limit, cause = UNHEALTHY_OUTAGE, "its new task is unhealthy, which may be a slow start"
         else:
             continue

@@ -8,14 +8,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL, TASK_LABEL, UPGRADE_DEADLINE
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.data_mounts import has_state, list_of_service
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.options import START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 
 
@@ -30,15 +28,10 @@ def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:
     if _find_last_image(p, service, task.slot_key) == defaults.container(spec.task_template).image:
         return task
     labels = {**spec.labels, TASK_LABEL: "true"}
-    if not states_start_timeout(spec):
+    if START_TIMEOUT not in spec.labels:
         stated = options(spec.labels).progress_deadline if DEADLINE_LABEL in labels else 0
         labels[START_TIMEOUT] = duration_text(max(stated, UPGRADE_DEADLINE))
     return replace(task, service_labels=labels)
-
-
-def states_start_timeout(spec: ServiceSpec) -> bool:
-    """Return whether the user has chosen the start timeout. Until 0.12, deployments stored the default."""
-    return START_TIMEOUT in spec.labels and START_TIMEOUT not in list_filled(spec).labels
 
 
 def _find_last_image(p: Transaction, service: Service, slot_key: int | str) -> str | None:

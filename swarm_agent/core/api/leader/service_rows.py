@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.extensions import Admission
 from swarm_agent.core.api.resolve import resolve, resolve_as_docker
-from swarm_agent.core.control import filled_values, kept_paths, private_ports
+from swarm_agent.core.control import kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
@@ -23,7 +23,7 @@ from swarm_agent.core.control.replica_count import check_scalable, keep_live_cou
 from swarm_agent.core.control.revisions import carry_volumes, next_number, revise, revision_of
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.http.server import HttpError
-from swarm_agent.core.objects import features, ports
+from swarm_agent.core.objects import features, kept_volumes, ports
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.labels import host_paths, http_routes, recommended, secret_env
@@ -80,7 +80,7 @@ def created(
     image_paths: tuple[str, ...] = (),
 ) -> tuple[Service, Revision]:
     """A new service with an ``acceptable`` spec, as it would be stored, and its revision. Raises if it conflicts with other objects."""
-    spec = filled_values.prepare_write(keep_live_count(spec, None), None)
+    spec = keep_live_count(spec, None)
     contents = resolve_contents(view, spec, chosen=versions)
     number = next_number(view, id_)
     revision = revision_of(id_, spec, network_ids(view, spec), contents.contents, number)
@@ -125,7 +125,7 @@ def updated(
         raise Unimplemented("service mode change is not allowed")
     template = implied.keep_stored(spec.task_template, now.spec.task_template)
     spec = msgspec.structs.replace(spec, task_template=template)
-    spec = filled_values.prepare_write(keep_live_count(spec, now.spec), now.spec)
+    spec = keep_live_count(spec, now.spec)
     contents = resolve_contents(view, spec, now, versions)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back
@@ -172,7 +172,7 @@ def back_to(
     check_changeable(now)
     must_be_kept(view, revision)
     spec, revision = carry_volumes(view, now, bookkeeping.prepare_rollback(now, spec), revision)
-    spec = filled_values.prepare_write(keep_live_count(spec, now.spec, rollback=True), now.spec)
+    spec = keep_live_count(spec, now.spec, rollback=True)
     check_scalable(view, spec)
     known = view.revisions.get(revision.id) is not None
     status = UpdateStatus(state="rollback_started", message=message, started_at=backend.now())
@@ -238,7 +238,7 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
         labels |= {key: value for key, value in before.labels.items() if key.startswith(http_routes.PREFIX)}
     restored = msgspec.structs.replace(spec, labels=labels, task_template=before.task_template)
-    return filled_values.check_order(private_ports.restore_ports(restored, before))
+    return private_ports.restore_ports(restored, before)
 
 
 def _timed(backend: Leader, changed: Service, before: ServiceSpec) -> Service:
@@ -261,7 +261,7 @@ def _runs_again(now: Service, spec: ServiceSpec) -> bool:
 def _changes_only_implied_labels(old: ServiceSpec, new: ServiceSpec) -> bool:
     """An unchanged Compose file gains these after an upgrade or with other defaults, and its jobs stay done."""
     changed = {label for label, _ in (old.labels.items() ^ new.labels.items()) - recommended.UNCHANGED}
-    implied_labels = {host_paths.CREATE, host_paths.REQUIRE, *recommended.LABELS, *filled_values.LABELS}
+    implied_labels = {host_paths.CREATE, host_paths.REQUIRE, *recommended.LABELS, kept_volumes.AFFINITY}
     if old.labels == new.labels or changed - implied_labels:
         return False
     return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))

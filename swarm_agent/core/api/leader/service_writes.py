@@ -18,7 +18,7 @@ from swarm_agent.core.api.leader.service_rows import (
 )
 from swarm_agent.core.api.leader.writes import must_be_free, set_result, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve_as_docker
-from swarm_agent.core.control import filled_values, private_ports, removed_volumes
+from swarm_agent.core.control import private_ports, removed_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import stopping
@@ -68,9 +68,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     if service.id in command.replaces:
         raise InvalidSpec(f"an update of service {service.spec.name} cannot replace that service")
     spec, notices = with_known_digest(resolved(backend.store, command.spec, as_docker=True), service.spec)
-    requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
-    spec = filled_values.prepare_write(requested, service.spec)
-    notices += filled_values.list_warnings(requested, spec)
+    spec = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     acceptable(backend, backend.store, spec, service.spec)
     # Only ``docker stack deploy`` names networks instead of their ids.
     is_deployment = (

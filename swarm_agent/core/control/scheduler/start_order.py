@@ -55,12 +55,9 @@ def _blocks_itself(service: Service) -> bool:
 
 
 def get_stated_order(spec: ServiceSpec, *, back: bool = False) -> str:
-    """Return the order that the user has chosen, or "". ``filled_values`` describes stored defaults."""
-    config, record = spec.rollback_config if back else spec.update_config, spec.defaulted
-    order = (config and config.order) or ""
-    if order != START_FIRST or record is None:
-        return order
-    return "" if (record.rollback_order if back else record.update_order) else order
+    """Return the order that the user has chosen, or ""."""
+    config = spec.rollback_config if back else spec.update_config
+    return (config and config.order) or ""
 
 
 def may_start_first(spec: ServiceSpec) -> bool:

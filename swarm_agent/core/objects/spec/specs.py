@@ -287,7 +287,7 @@ class ServiceSpec(Spec, frozen=True, kw_only=True):
     rollback_config: UpdateConfig | None = None
     networks: tuple[NetworkAttachmentConfig, ...] | None = None
     endpoint_spec: EndpointSpec | None = None
-    # Docker's API does not show it; read it with ``core.control.filled_values``.
+    # Docker's API does not show it; only ``core.migrations.filled_values`` reads it.
     defaulted: DefaultedValues | None = msgspec.field(default=None, name="SwarmAgentDefaults")
 
 

@@ -63,7 +63,7 @@ async def parse(backend: Reader, request: Request) -> ControlServices:  # noqa: 
     if not (names or given.stack):
         raise HttpError(400, "name a stack or services")
     counts = tuple(given.replicas.values())
-    return ControlServices(given.action, given.stack, names, counts, given.dry_run, given.force)
+    return ControlServices(given.action, given.stack, names, counts, given.dry_run)
 
 
 def select_services(view: View, command: ControlServices) -> list[Service]:

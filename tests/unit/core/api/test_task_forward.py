@@ -219,6 +219,16 @@ def test_client_that_resets_is_no_complete_upload(tmp_path, monkeypatch, accepte
     assert not capsys.readouterr().err
 
 
+def test_route_of_a_task_carries_one_connection(tmp_path, monkeypatch, servers):
+    def client(forwarder, _upgraded):
+        sock, response = open_stream(forwarder._path, f"{FORWARD}?port=5432", None)
+        with sock, response:
+            sock.shutdown(socket.SHUT_WR)
+            assert response.fp.read() == b"of-t1:5432 "
+
+    play_client(tmp_path, monkeypatch, client)
+
+
 def test_connections_beyond_the_limit_are_refused(tmp_path, monkeypatch, accepted, capsys):
     def client(forwarder, _upgraded):
         with connect(forwarder), accepted.get(timeout=30)[0], connect(forwarder) as second:

@@ -3,12 +3,11 @@
 import json
 
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.core.api.views import service_spec
 from swarm_agent.core.control.scheduler.start_order import choose_order, moves_start_first
 from swarm_agent.core.objects.spec.normalise import normalise
-from swarm_agent.core.objects.spec.specs import DefaultedValues, ServiceSpec
+from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from tests.lib.update_helpers import count_images, make_cluster
 
@@ -71,16 +70,6 @@ def test_kept_volumes_make_updates_and_moves_stop_first(labels):
     assert moves_start_first(Service(id="a", spec=spec))
     assert list_orders(spec, ("/data",)) == [STOP, STOP]
     assert not moves_start_first(Service(id="a", spec=spec, kept_paths=("/data",)))
-
-
-def test_order_that_an_earlier_deployment_stored_as_a_default_gives_way_to_data():
-    def store(**fields):
-        spec = build(UpdateConfig={"Order": START}, RollbackConfig={"Order": START}, **fields)
-        return replace(spec, defaulted=DefaultedValues(update_order=True, rollback_order=True))
-
-    assert list_orders(store()) == [START, START]
-    assert list_orders(store(mounts=[DATA])) == [STOP, STOP]
-    assert list_orders(store(), ("/data",)) == [STOP, STOP]
 
 
 @pytest.mark.parametrize("insert_defaults", [False, True])

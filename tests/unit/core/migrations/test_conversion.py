@@ -6,13 +6,16 @@ import functools
 import pytest
 from msgspec.structs import replace
 
-from devtools.released import FORMAT_1, FORMAT_2, LAST_0_3, LAST_0_7, LAST_0_9, LAST_0_12, LATEST
+from devtools.released import FORMAT_1, FORMAT_2, LAST_0_3, LAST_0_7, LAST_0_9, LAST_0_12, LAST_0_13, LATEST
+from swarm_agent.core.control.scheduler.start_order import choose_order
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.manager.backup import unseal
 from swarm_agent.core.migrations import conversion
 from swarm_agent.core.migrations.conversion import RowConversion
+from swarm_agent.core.migrations.filled_values import record_defaults, remove_defaults
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NotLeading, Unavailable
+from swarm_agent.core.objects.labels.options import LOGS
 from swarm_agent.core.objects.spec.specs import DefaultedValues
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
@@ -113,7 +116,7 @@ def test_concurrent_write_is_not_overwritten():
     assert swarm.store.awaits_conversion
     swarm.convert()
     assert swarm.get_service("wiki_db").rebalancing == 1
-    assert swarm.get_service("wiki_db").spec.defaulted.labels
+    assert LOGS not in swarm.get_service("wiki_db").spec.labels
 
 
 def test_large_row_is_alone_in_its_entry():
@@ -155,15 +158,36 @@ def test_credentials_return_with_the_image_of_their_registry():
     assert back.registry_auth == service.registry_auth != ""
 
 
-def test_specs_record_the_values_that_were_defaults():
-    swarm = convert(LAST_0_9)
+@pytest.mark.parametrize("release", [LAST_0_9, LAST_0_12, f"{LAST_0_13}-from-{LAST_0_12}"])
+def test_specs_lose_the_values_that_were_defaults(release):
+    def list_specs(swarm):
+        stack = swarm.store.stacks.get("wiki")
+        (declared,) = (one for one in stack.spec.services if one.name == "wiki_front")
+        return [
+            swarm.get_service("wiki_front").spec,
+            stack.deployments[-1].services["wiki_front"].spec,
+            declared,
+        ]
+
     names = ("health.start-timeout", "logs", "ready-path", "update.route-errors")
-    expected = DefaultedValues(labels=tuple(f"swarm-agent.{name}" for name in names), update_order=True)
-    stack = swarm.store.stacks.get("wiki")
-    assert swarm.get_service("wiki_front").spec.defaulted == expected
-    assert stack.deployments[-1].services["wiki_front"].spec.defaulted == expected
-    assert [one.defaulted for one in stack.spec.services if one.name == "wiki_front"] == [expected]
-    assert swarm.get_service("web").spec.defaulted is None
+    swarm = convert(release)
+    for old, new in zip(list_specs(OldSwarm(release)), list_specs(swarm), strict=True):
+        assert old.labels.keys() - new.labels.keys() == {f"swarm-agent.{name}" for name in names}
+        assert (old.update_config.order, new.update_config, new.defaulted) == ("start-first", None, None)
+        assert new.task_template == old.task_template
+    assert choose_order(swarm.get_service("wiki_front")) == "start-first"
+
+
+def test_stated_value_that_equals_a_former_default_stays():
+    swarm = OldSwarm(LATEST)
+    service = swarm.get_service("wiki_front")
+    spec = replace(service.spec, labels={**service.spec.labels, LOGS: "rotate"})
+    asyncio.run(swarm.propose((Group("other", (Put(replace(service, spec=spec), service.version),)),)))
+    swarm.convert()
+    assert swarm.get_service("wiki_front").spec == spec
+
+    stated = remove_defaults(replace(spec, defaulted=DefaultedValues(update_order=True)))
+    assert remove_defaults(record_defaults(stated)).labels == spec.labels
 
 
 def test_rollback_skips_the_deployment_that_had_failed():

@@ -11,7 +11,7 @@ from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.store import Store, StoreEntry, encode_entry
 from swarm_agent.wiring.conversions import MIGRATIONS
 from tests.fixtures.releases.every_kind import list_fields
-from tests.lib.released_state import RELEASES, load_fixture, open_store
+from tests.lib.released_state import FILLED_LABELS, RELEASES, load_fixture, open_store
 
 NEVER_WRITTEN = {FORMAT_1: {"Attachment"}}  # it declares the kind, but no code creates a row
 # What the reader of format 1 changes. The test of the subnets is below.
@@ -30,6 +30,9 @@ DROPPED = (
 # The values that the conversion may replace. Otherwise it only fills empty fields.
 REPLACED = (
     *("*.version", "*.updated_at", "Service.*.spec_version", "Cluster.*.feature_level"),
+    # The defaults that were filled in.
+    *(f"*.labels.swarm-agent.{name}" for name in FILLED_LABELS),
+    *("*.update_config", "*_config.order", "*.defaulted"),
     "Node.*.description.*trouble",  # by conditions
     *(f"ManagedVolume.chosen.{field}" for field in ("owner", "hostname", "epoch")),  # by the chosen copy's
 )

@@ -1,4 +1,4 @@
-"""Services into which 0.12.0 filled its recommended defaults stay as they are while their files do."""
+"""Services into which 0.12.0 filled its recommended defaults stay as converted while their files do."""
 
 import json
 import lzma
@@ -10,6 +10,7 @@ from devtools.released import STACK_FIXTURES
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import list_kept
 from swarm_agent.core.store import Group, StoreEntry, encode_entry
+from swarm_agent.wiring.conversions import CONVERSIONS
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_stacks
@@ -18,12 +19,19 @@ from tests.unit.stacks.api.test_released_stacks import list_tasks
 shop = test_stacks.shop
 
 
+def convert(store, row):
+    for one in CONVERSIONS:
+        row = one.convert(store, row, store.now) if isinstance(row, one.kind) else row
+    return row
+
+
 def restore(s):
-    """Write the recorded rows and the file of the stack wiki. Return the recorded workloads."""
+    """Write the converted rows and the file of the stack wiki. Return the recorded workloads."""
     data = lzma.decompress((STACK_FIXTURES / "77386e4f.msgpack.xz").read_bytes())
     recorded, store = msgspec.msgpack.decode(data)["both defaults"], s.home.backend.store
     (group,) = msgspec.msgpack.decode(recorded["entry"], type=StoreEntry).groups
     writes = tuple(one for one in group.writes if not store.tables[type(one.record)].get(one.record.id))
+    writes = tuple(replace(one, record=convert(store, one.record)) for one in writes)
     entry = StoreEntry(s.home.backend.now(), (Group("", writes),))
     assert store.apply(store.index + 1, 1, encode_entry(entry)).accepted[0]
     s.home.backend.put(*(replace(node, feature_level=features.CURRENT) for node in store.nodes.all()))

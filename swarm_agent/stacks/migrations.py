@@ -28,6 +28,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
     SUCCEEDED,
+    DeployedService,
     Deployment,
     ServiceResult,
 )
@@ -50,6 +51,29 @@ def convert_deployments(view: View, stack: Stack, now: int) -> Stack:
         last = replace(last, services=history.capture(view, stack.id))
     stack = replace(stack, deployments=(*earlier, last))
     return replace(stack, deployments=tuple(_convert(view, stack, one, now) for one in stack.deployments))
+
+
+def convert_awaited(view: View, stack: Stack, _now: int) -> Stack:
+    """Store what the deployments from below feature level 15 waited for, as their specs and tasks show it."""
+    present = {service.spec.name or "": service for service in list_services(view, stack.id)}
+
+    def convert(one: Deployment) -> Deployment:
+        if one.released is None:
+            one = replace(one, released=tuple(results.list_released(view, one, present)))
+        after = history.list_awaited(stack.id, (state.spec for state in one.services.values()))
+        earlier = (state.spec for state in (one.services | one.before).values() if state)
+        before = history.list_awaited(stack.id, earlier)
+        return replace(
+            one,
+            services={name: _mark(state, name, after) for name, state in one.services.items()},
+            before={name: state and _mark(state, name, before) for name, state in one.before.items()},
+        )
+
+    return replace(stack, deployments=tuple(map(convert, stack.deployments)))
+
+
+def _mark(state: DeployedService, name: str, awaited: set[str]) -> DeployedService:
+    return replace(state, awaited=name.lower() in awaited) if state.awaited is None else state
 
 
 def _convert(view: View, stack: Stack, deployment: Deployment, now: int) -> Deployment:

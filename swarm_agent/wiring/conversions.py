@@ -31,6 +31,7 @@ CONVERSIONS: tuple[RowConversion, ...] = (
     RowConversion(Stack, partial(rows.convert_stack_specs, record_defaults), is_below_previous=True),
     RowConversion(Stack, partial(rows.convert_stack_specs, remove_defaults)),
     RowConversion(Stack, stacks.convert_deployments),
+    RowConversion(Stack, stacks.convert_awaited),
 )
 
 MIGRATIONS = ManagerMigrations(

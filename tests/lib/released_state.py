@@ -38,7 +38,9 @@ def omit_filled(services):
             for name in FILLED_LABELS:
                 spec["Labels"].pop(f"swarm-agent.{name}", None)
             if spec.get("UpdateConfig", {}).get("Order") == "start-first":
-                del spec["UpdateConfig"]
+                del spec["UpdateConfig"]["Order"]
+                if "Monitor" not in spec["UpdateConfig"]:  # only the module has stored other settings
+                    del spec["UpdateConfig"]
     return services
 
 

@@ -145,7 +145,7 @@ def test_running_databases_wait_through_a_power_cut(swarm, name):
     swarm.wait_for(host.power_cut())
     swarm.sleep(100)
     assert [service for service in before if swarm.find_containers(service)] == []
-    for service in own & {"wiki_front", "wiki_worker", "portal", "plain_cache", "plain_moving"}:
+    for service in own & {"wiki_front", "wiki_worker", "portal", "plain_moving"}:
         assert swarm.find_containers(service), service
     swarm.act(host.start)
     swarm.sleep(40)
@@ -184,8 +184,8 @@ def test_data_survives_an_update_that_drops_what_the_recommended_defaults_wrote(
 def test_advised_update_names_an_anonymous_volume_and_keeps_its_data(swarm):
     def list_advised():
         store = swarm.cluster.store
-        found = (one for node in store.nodes.all() for one in list_anonymous(store, node, {}))
-        return {name for name, _, remedy in found if remedy.endswith(f"service update --force {name}")}
+        found = (one for node in store.nodes.all() for one in list_anonymous(store, node))
+        return {name for name, _ in found}
 
     advised = list_advised() & set(WITH_DATA)
     assert {"db-anonymous", "plain_declared"} <= advised

@@ -387,23 +387,12 @@ class Dispatcher:
                 case Cluster():
                     self._period_changed()
                     self._trust_changed()
-                    self._level_changed(change)
                 case _:
                     pass
         self.networks.apply(changes)
         if managers:
             for session in self.sessions.values():
                 session.managers_dirty = True
-                session.touch()
-
-    def _level_changed(self, change: Change) -> None:
-        if (
-            change.old is not None
-            and features.is_upgraded(change.row.feature_level)
-            and not features.is_upgraded(change.old.feature_level)
-        ):
-            for session in self.sessions.values():
-                session.outbox.repeat()
                 session.touch()
 
     def _task_changed(self, change: Change) -> None:

@@ -45,12 +45,6 @@ class NodeOutbox:
         if self._changed is not None:
             self._changed[task_id] = None
 
-    def repeat(self) -> None:
-        """Send all assignments again, because a higher feature level adds to them."""
-        for task_id, (_, lease) in self._sent.items():
-            self._sent[task_id] = (-1, lease)
-            self.changed(task_id)
-
     def due(self) -> list[Contents | Assignments]:
         """The messages to send now, in order; they count as sent."""
         full = self._changed is None

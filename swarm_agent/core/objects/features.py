@@ -11,9 +11,8 @@ Only the migrations know lower levels. ``CONTRIBUTING.md`` describes how a relea
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 
-from swarm_agent.core.objects.errors import FailedPrecondition, ReleaseTooOld
+from swarm_agent.core.objects.errors import ReleaseTooOld
 from swarm_agent.core.objects.stored.records import Node
 
 PREVIOUS = 15
@@ -35,14 +34,6 @@ ADVICE = (
 def is_upgraded(level: int) -> bool:
     """Whether the upgrade of a swarm or a node is complete. Only what the newest release adds may ask."""
     return level >= CURRENT
-
-
-def check_nodes(nodes: Iterable[Node], what: str) -> None:
-    """Raise FailedPrecondition if a node is not upgraded. The swarm's level covers only its managers."""
-    older = (node for node in nodes if node.feature_level and not is_upgraded(node.feature_level))
-    if names := sorted(node.description.hostname or node.id for node in older):
-        listed = f"{', '.join(names[:5])}{' and others' if names[5:] else ''}"
-        raise FailedPrecondition(f"{what} needs feature level {CURRENT} on every node: upgrade {listed}")
 
 
 def compute_level(reported: int, version: str) -> int:

@@ -77,16 +77,12 @@ def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
     return found
 
 
-def list_one_time(stack: str, states: States) -> set[str]:
+def list_one_time(states: States) -> set[str]:
     """Return the names of the services that ran once in these states."""
-    # A record from before 0.13 has only the conditions in its specs.
-    is_old = any(one.awaited is None for one in states.values())
-    named = list_awaited(stack, (one.spec for one in states.values())) if is_old else set()
     return {
         name
         for name, one in states.items()
-        if dependencies.is_declared_once(one.spec)
-        or (not defaults.is_job(one.spec) and (one.awaited or name.lower() in named))
+        if dependencies.is_declared_once(one.spec) or (not defaults.is_job(one.spec) and one.awaited)
     }
 
 

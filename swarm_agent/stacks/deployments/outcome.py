@@ -85,7 +85,7 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         outcome = _supersede(subject, by)
     else:
         repeated = _list_repeated(stack, deployment, present)
-        released = results.list_released(view, deployment, present) + repeated
+        released = [*(deployment.released or ()), *repeated]
         judged = released if is_watched and deployment.state == "succeeded" else [*names, *released]
         own = [present[name] for name in judged if name in present]
         names += released

@@ -196,7 +196,7 @@ def specs_differ(one: ServiceSpec, other: ServiceSpec) -> bool:
 
 def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]) -> StackRestoration:
     present = {service.spec.name: service for service in list_services(view, stack.id)}
-    once = history.list_one_time(stack.id, {name: one for name, one in wanted.items() if one is not None})
+    once = history.list_one_time({name: one for name, one in wanted.items() if one is not None})
     plan = StackRestoration([], set(), [])
     for name, state in sorted(wanted.items()):
         service = present.get(name)

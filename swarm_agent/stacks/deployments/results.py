@@ -96,8 +96,6 @@ def has_no_replicas(spec: ServiceSpec) -> bool:
 
 def list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
     """Return the unchanged services that had never run, because they waited for one that it changed."""
-    if deployment.released is not None:  # a new deployment has none yet, nor has one from before 0.13
-        return list(deployment.released)
     changed = set(list_changed(deployment))
     released: list[str] = []
     waiting = {
@@ -223,7 +221,7 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     present = _map_services(view, stack) if stored else {}
     # A service that is starting excuses crashes only in the deployment whose client waits for it.
     groups: dict[int, list[tuple[Service, int]]] = {}
-    released = list_released(view, last, present)
+    released = last.released or ()
     for name, result in stored.items():
         service = present.get(name)
         if service is not None and history.runs_release(view, service, last.services[name]):

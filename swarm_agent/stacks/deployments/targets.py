@@ -195,7 +195,7 @@ def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, 
     states = deployment.services
     results = get_results(deployment).items()
     doubtful = sorted(name for name, one in results if one.state != SUCCEEDED and not was_found_running(one))
-    once = history.list_one_time(stack.id, states) if doubtful else set()
+    once = history.list_one_time(states) if doubtful else set()
     for name in doubtful:
         if not (name in once or _has_never_worked(stack, deployment, name)):
             yield name, states[name]

@@ -53,7 +53,7 @@ class DeployedService(Part, frozen=True, kw_only=True):
     registry_auth: str = ""
     held: bool = False  # the revision never ran, because it waited for a job
     result: ServiceResult | None = None  # None: an old record, from which the conversion could infer none
-    awaited: bool | None = None  # others wait for it to complete; None below level 15
+    awaited: bool | None = None  # others wait for it to complete; None until an old record is converted
 
     def __post_init__(self) -> None:
         """Let other threads run: decoding a large stack would otherwise hold up Raft's heartbeats."""
@@ -95,8 +95,8 @@ class Deployment(Part, frozen=True, kw_only=True):
     forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
     summary: str = ""  # ``history.summarize``, once ``services`` and their results are dropped
     only: tuple[str, ...] = ()  # the services that it deployed, if it held the others back
-    inputs: ProjectInputs | None = None  # level 15: those of the stack after it, which a rollback restores
-    # Level 15: the unchanged services that had waited for its changes, and that its client therefore awaits.
+    inputs: ProjectInputs | None = None  # those of the stack after it, which a rollback restores
+    # The unchanged services that had waited for its changes, and that its client therefore awaits.
     released: tuple[str, ...] | None = None
 
     def list_states(self) -> list[DeployedService]:

@@ -3,10 +3,21 @@
 import asyncio
 import functools
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
-from devtools.released import FORMAT_1, FORMAT_2, LAST_0_3, LAST_0_7, LAST_0_9, LAST_0_12, LAST_0_13, LATEST
+from devtools.released import (
+    FORMAT_1,
+    FORMAT_2,
+    LAST_0_3,
+    LAST_0_7,
+    LAST_0_9,
+    LAST_0_12,
+    LAST_0_13,
+    LATEST,
+    STACK_FIXTURES,
+)
 from swarm_agent.core.control.scheduler.start_order import choose_order
 from swarm_agent.core.control.service_logins import assign_logins
 from swarm_agent.core.manager.backup import unseal
@@ -17,9 +28,10 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NotLeading, Unavailable
 from swarm_agent.core.objects.labels.options import LOGS
 from swarm_agent.core.objects.spec.specs import DefaultedValues
-from swarm_agent.core.objects.stored.records import Node
+from swarm_agent.core.objects.stored.records import Node, Stack
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.stacks.deployments import results, targets
+from swarm_agent.stacks.migrations import convert_awaited
 from swarm_agent.wiring.conversions import CONVERSIONS, MIGRATIONS
 from tests.lib.released_state import RELEASES, load_fixture
 
@@ -196,6 +208,16 @@ def test_rollback_skips_the_deployment_that_had_failed():
     assert states == [[], ["failed"], ["succeeded"]]
     assert stack.deployments[1].blamed == "news_app"
     assert targets.choose_target(stack, 0).number == 1
+
+
+def test_deployment_of_0_12_marks_the_migration_that_it_awaited():
+    (group,) = msgspec.msgpack.decode(
+        load_fixture(LAST_0_12, STACK_FIXTURES)["entry"], type=StoreEntry
+    ).groups
+    (stack,) = (one.record for one in group.writes if isinstance(one.record, Stack))
+    (deployment,) = convert_awaited(Store(), stack, 0).deployments
+    assert {name for name, one in deployment.services.items() if one.awaited} == {"shop_migrate"}
+    assert (stack.deployments[0].released, deployment.released) == (None, ())
 
 
 def test_latest_deployment_gets_its_services():

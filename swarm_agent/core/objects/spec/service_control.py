@@ -15,6 +15,7 @@ class ControlServices(Command, frozen=True):
     ``services``: full names, or short ones of ``stack``. Without any, all services of the stack are meant.
     ``replicas``: for scaling, the count of each entry of ``services``.
     ``version``: refuse if a service's spec has changed since this index of the store; 0 for any.
+    ``force``: it may interrupt protected work.
     """
 
     action: ControlAction
@@ -22,4 +23,5 @@ class ControlServices(Command, frozen=True):
     services: tuple[str, ...] = ()
     replicas: tuple[int, ...] = ()
     dry_run: bool = False
+    force: bool = False
     version: int = 0

@@ -22,7 +22,7 @@ ControlEffect = Literal["stop", "start", "restart", "scale", "run", "none"]
 class ControlRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     """Services has full names, or short ones of Stack. Without any, all services of the stack are meant.
 
-    The action scale takes the names from Replicas instead. Force has no effect.
+    The action scale takes the names from Replicas instead. With Force, it may interrupt protected work.
     """
 
     action: ControlAction
@@ -63,7 +63,7 @@ async def parse(backend: Reader, request: Request) -> ControlServices:  # noqa: 
     if not (names or given.stack):
         raise HttpError(400, "name a stack or services")
     counts = tuple(given.replicas.values())
-    return ControlServices(given.action, given.stack, names, counts, given.dry_run)
+    return ControlServices(given.action, given.stack, names, counts, given.dry_run, given.force)
 
 
 def select_services(view: View, command: ControlServices) -> list[Service]:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.dependencies import is_awaited
 from swarm_agent.core.objects import data_mounts, features, kept_volumes
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.core.store import View
@@ -33,7 +34,7 @@ def keeps_volumes(view: View, service: Service) -> bool:
 
 def record(view: View, service: Service, found: Iterable[str] = ()) -> Service:
     """Return the service with its present paths. ``found``: further ones at which its image has data."""
-    spec, of_images = service.spec, service.image_paths
+    spec, of_images = as_run(service).spec, service.image_paths
     if keeps_volumes(view, service):
         of_images = tuple(sorted({*of_images, *found}))
         kept = tuple(kept_volumes.list_unkept(spec.labels, spec.task_template, of_images))

@@ -9,6 +9,7 @@ from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import data_mounts, kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
@@ -79,7 +80,7 @@ def sketch_task(service: Service, slot: int) -> Task:
         service_id=service.id,
         service_name=service.spec.name or "",
         service_labels=service.spec.labels,
-        revision_id=service.revision_id,
+        revision_id=as_run(service).revision_id,
         slot=slot,
     )
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.objects import kept_volumes, volumes
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import FILE_SUFFIX
 from swarm_agent.core.objects.spec.specs import Labels, Mount, TaskTemplate
@@ -33,7 +34,7 @@ def classify(template: TaskTemplate, kept: Iterable[Mount] = ()) -> tuple[DataMo
 
 def list_of_service(service: Service) -> tuple[DataMount, ...]:
     """Return the data of a service's present spec, which need not have a stored revision."""
-    template = service.spec.task_template
+    template = as_run(service).spec.task_template
     if service.kept_paths:
         return classify(template, kept_volumes.build_kept(service, template).values())
     return classify(template) if defaults.container(template).mounts else ()

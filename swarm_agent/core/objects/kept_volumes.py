@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.databases.persistence import REDIS_DIRECTORY, stores_nothing
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.core.objects.spec import defaults
@@ -105,6 +106,7 @@ def build_kept(service: Service, template: TaskTemplate) -> dict[str, Mount]:
 
 def complete_spec(service: Service) -> ServiceSpec:
     """Return the spec with the mounts that nodes add. Decisions about data read this; it is never stored."""
+    service = as_run(service)
     if not service.kept_paths:
         return service.spec
     return add_kept(service.spec, build_kept(service, service.spec.task_template))

@@ -20,6 +20,7 @@ from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import CreateOneOff, RenewOneOff
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.records import Service, Task, TaskStatus
 from swarm_agent.core.store import Group, Put, View
@@ -42,7 +43,7 @@ async def create(backend: Leader, command: CreateOneOff) -> Response:
     store, id_ = backend.store, backend.new_id()
     one_off = OneOff(task_id=backend.new_id(), deployer=get_author(backend).deployer)
     while True:
-        source = resolve(store, Service, command.service)
+        source = as_run(resolve(store, Service, command.service))
         if source.one_off is not None:
             raise FailedPrecondition(f"{source.spec.name} is a one-off task itself: name its service")
         draft, current = derive_job(store, source, command, id_), store.revisions.get(source.revision_id)

@@ -30,6 +30,7 @@ from typing import Literal
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, live, lost_node
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
@@ -88,6 +89,7 @@ def list_slots(view: View, service: Service) -> list[VolumeUser]:
 
 
 def resolve_slot(service: Service, slot: int) -> VolumeUser:
+    service = as_run(service)
     mounts = resolve_mounts(complete_spec(service).task_template, slot_volumes.sketch_task(service, slot))
     local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
     paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)

@@ -1,5 +1,6 @@
 """No client's change starts a replica without its data, unless a label confirms it."""
 
+import json
 import re
 import shlex
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.data.map import data_map
 from swarm_agent.stacks.api.service_images import image_paths
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
@@ -18,6 +20,7 @@ IMAGES = {
     "postgres:17": Program(config=POSTGRES),
     "bitnami/postgresql:17": Program(config={"Cmd": ["/run.sh"], "Volumes": {BITNAMI: {}}}),
     "nested:1": Program(config={"Volumes": {f"{PG}/base": {}}}),
+    "nested:2": Program(runs_s=1.0, exit_code=1, config={"Volumes": {f"{PG}/base": {}}}),
     "short:1": Program(runs_s=1.0, exit_code=1),
 }
 WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
@@ -102,11 +105,12 @@ def find_folder(host, source):
     return Path(source if source.startswith("/") else host.engine.volumes[source]["Mountpoint"])
 
 
+def equip(host):
+    host.engine.registry |= IMAGES
+
+
 @pytest.fixture
 def site(tmp_path):
-    def equip(host):
-        host.engine.registry |= IMAGES
-
     with open_project(tmp_path, 3, equip=equip) as project:
         yield Site(project)
 
@@ -177,6 +181,42 @@ def test_service_without_tasks_is_held_too(site, edit, is_stopped):
     site.do(site.cluster.scale("shop_db", 1))
     ((_, container),) = site.list_running()
     assert (bool(site.hold), site.read(), container.body["Image"]) == (True, ["rows"], "postgres:17")
+
+
+def test_held_service_keeps_its_volume_for_every_decision(site):
+    site.create(Labels={"swarm-agent.volume.on-drain": "move"})
+    site.change("typo")
+    assert [user.service.spec.name for user in data_map.list_writers(site.cluster.store, "old")] == [
+        "shop_db"
+    ]
+    assert [one["Name"] for one in json.loads(site.project.succeed("volume ls --json").out)] == ["old"]
+    ((host, _),) = site.list_running()
+    site.do(site.cluster.set_node(host.name, Availability="drain"), 90)
+    ((other, container),) = site.list_running()
+    assert (other is host, container.mounts[0]["Source"], bool(site.hold)) == (False, "old", True)
+    site.project.succeed("stop shop_db")
+    assert site.project.run("volume rm old").code != 0
+
+
+@pytest.mark.parametrize("is_read", [True, False])
+def test_task_with_a_host_port_keeps_its_data(site, request, is_read):
+    """The new task gets a node only once the old one has stopped."""
+    if not is_read:
+        request.getfixturevalue("unread_images")
+    site.create(EndpointSpec={"Ports": [{"TargetPort": 5432, "PublishedPort": 5432, "PublishMode": "host"}]})
+    site.change(Image="bitnami/postgresql:17", seconds=30)
+    ((_, container),) = site.list_running()
+    assert (bool(site.hold), site.read(), container.body["Image"]) == (True, ["rows"], "postgres:17")
+    assert len(site.project.starts) == 1 or not is_read
+
+
+def test_rollback_of_a_confirmed_image_unmounts_its_volume(site):
+    site.create("web:1", UpdateConfig={"FailureAction": "rollback", "Monitor": 10**10})
+    site.change(Image="nested:2", label="old", seconds=40)
+    assert (site.cluster.service("shop_db").update_status.state, site.read()) == (
+        "rollback_completed",
+        ["rows"],
+    )
 
 
 def test_global_service_is_held(site):
@@ -266,13 +306,14 @@ def test_requested_rollbacks_are_refused_in_advance(site):
 def test_clients_fail_with_the_message_if_they_cannot_read_the_image(site):
     assert site.deploy("old").code == 0
     site.write()
-    running = site.project.list_containers()
     result = site.deploy("old", "bitnami/postgresql:17")
     assert (result.code != 0, f"{LABEL}=shop_old" in result.err) == (True, True), result
     assert site.deploy("old").code == 0
-    assert f"{LABEL}=shop_old" in site.apply("shop_old", "bitnami/postgresql:17")["msg"]
-    assert not site.apply("shop_old").get("failed")
-    assert (site.hold, site.read(), len(running)) == ("", ["rows"], 1)
+    options = {"name": "shop_db", "exclusive": False, "resolve_image": "never"}
+    failure = site.project.apply("swarm_service", image="bitnami/postgresql:17", **options)
+    assert f"{LABEL}=shop_old" in failure["msg"]
+    assert not site.project.apply("swarm_service", image="postgres:17", **options).get("failed")
+    assert (site.hold, site.read(), site.project.starts) == ("", ["rows"], ["shop_db"])
 
 
 def test_stack_returns_to_its_data_after_a_confirmed_change_fails(site):
@@ -287,9 +328,18 @@ def test_stack_returns_to_its_data_after_a_confirmed_change_fails(site):
     assert site.project.starts.count("shop_db") >= 5
 
 
-def test_rule_begins_with_the_upgrade(tmp_path):
-    with open_project(tmp_path, 1, level=15) as project:
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_rule_begins_with_the_upgrade(tmp_path, replicas):
+    with open_project(tmp_path, 1, level=15, equip=equip) as project:
         site = Site(project)
-        site.create("web:1")
+        site.create()
         site.change("new", seconds=20)
         assert (site.hold, site.read(), site.cluster.service("shop_db").replica_data) == ("", [None], None)
+        site.do(site.cluster.scale("shop_db", replicas))
+        for host in site.cluster.hosts.values():
+            host.feature_level = None
+            site.do(host.stop(), 0)
+            project.act(host.start)
+            site.sleep(20)
+        site.change(Image="bitnami/postgresql:17")
+        assert (f"{LABEL}=new" in site.hold, len(project.starts)) == (True, 2)

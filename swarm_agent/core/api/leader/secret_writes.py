@@ -14,6 +14,7 @@ from swarm_agent.core.control.references import references, versions
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.errors import AlreadyExists, InvalidSpec, OutOfSequence
+from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.spec import contents, defaults, templates
 from swarm_agent.core.objects.stored.records import Config, Content, Secret
 from swarm_agent.core.store import Delete, Put, View
@@ -124,6 +125,10 @@ def _users(backend: Leader, view: View, owner: Secret | Config) -> list[str]:
     return sorted(
         describe_outsider(view, owner.spec.labels, s) or s.spec.name or s.id
         for s in view.services.all()
-        if any(r.owner == owner.id for r in references(defaults.container(s.spec.task_template)))
+        if any(
+            r.owner == owner.id
+            for one in (s, as_run(s))
+            for r in references(defaults.container(one.spec.task_template))
+        )
         or any(uses(view, s, owner) for uses in backend.admission.secret_uses)
     )

@@ -8,7 +8,7 @@ import posixpath
 import shlex
 from collections.abc import Mapping, Sequence
 
-from swarm_agent.core.control.left_data.comparison import DataLocation, LeftData
+from swarm_agent.core.control.left_data.comparison import DataLocation, LeftFolder
 from swarm_agent.core.objects.labels import host_paths
 from swarm_agent.core.objects.labels.options import LEAVE_DATA
 from swarm_agent.core.objects.stored.records import Service
@@ -19,9 +19,9 @@ _MAX_SHOWN = 4  # volumes that get a command of their own
 _COPY_IMAGE = "debian:12"
 
 
-def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftData]]) -> str:
+def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolder]]) -> str:
     """Return a text that can follow "because". ``left``: by slot."""
-    distinct: dict[tuple[str, str], tuple[int, LeftData]] = {}
+    distinct: dict[tuple[str, str], tuple[int, LeftFolder]] = {}
     for slot, found in left.items():
         for one in found:
             distinct.setdefault((one.old.source, str(one.path)), (slot, one))
@@ -42,7 +42,7 @@ def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftData]
     )
 
 
-def _describe_loss(left: LeftData) -> str:
+def _describe_loss(left: LeftFolder) -> str:
     data = f"{describe_data(left.old.source)} has the data of {left.path}"
     if left.new is None:
         return f"{data}, and would no longer be used"

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control import kept_paths
 from swarm_agent.core.control.left_data import judge
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.objects import features
@@ -100,7 +101,9 @@ def _record_run(view: View, service: Service, task: Task) -> ReplicaData | None:
         spent=value,
         next_revision_id="" if is_current or data is None else data.next_revision_id,
         next_layout=None if is_current or data is None else data.next_layout,
-        earlier=replace(data, earlier=None) if data is not None and value not in ("", data.spent) else None,
+        earlier=replace(data, earlier=None, held_template=None)
+        if data is not None and value not in ("", data.spent)
+        else None,
     )
 
 
@@ -125,7 +128,20 @@ def record_change(
         data = replace(data, next_revision_id=revision.id, next_layout=layout)
     elif data.next_revision_id != revision.id:
         data = replace(data, next_revision_id="", next_layout=None)
-    return replace(changed, replica_data=data)
+    changed = replace(changed, replica_data=data)
+    if is_reverted:
+        changed = kept_paths.record(view, _forget_paths(stored, changed))
+    return record_hold(view, changed, is_held=bool(judge.describe_hold(view, changed, revision)))
+
+
+def record_hold(view: View, service: Service, *, is_held: bool) -> Service:
+    """Return the service with the template that ``held_services.as_run`` reads, or without one."""
+    data = service.replica_data
+    serving = view.revisions.get(data.revision_id) if data and is_held else None
+    template = serving.template if serving else None
+    if data is None or template == data.held_template:
+        return service
+    return kept_paths.record(view, replace(service, replica_data=replace(data, held_template=template)))
 
 
 def _is_same(one: Revision | None, other: Revision | None) -> bool:
@@ -153,5 +169,13 @@ def record_undo(failed: Service, restored: Service, now: int) -> Service:
     data = failed.replica_data
     if data is not None and data.earlier and data.revision_id == failed.revision_id != restored.revision_id:
         data = replace(data.earlier, since=now)
-    data = data and replace(data, spent="")
-    return replace(restored, spec=copy_confirmation(restored.spec, None), replica_data=data)
+    data = data and replace(data, spent="", held_template=None)
+    restored = replace(restored, spec=copy_confirmation(restored.spec, None), replica_data=data)
+    return _forget_paths(failed, restored) if data and data.revision_id == restored.revision_id else restored
+
+
+def _forget_paths(undone: Service, restored: Service) -> Service:
+    """Drop the volumes that the image of a confirmed change has added, because they can hide the data."""
+    if restored.replica_data is None or LEAVE_DATA not in undone.spec.labels:
+        return restored
+    return replace(restored, image_paths=restored.replica_data.image_paths)

@@ -57,20 +57,20 @@ class ReplicaMounts(NamedTuple):
         return list(map(servers.normalize, self.layout.directories if self.layout else ()))
 
 
-class LeftData(NamedTuple):
+class LeftFolder(NamedTuple):
     path: PurePosixPath  # in the old container
     old: DataLocation
     new: DataLocation | None  # what the program would use in its place
 
 
-def list_left(before: ReplicaMounts, after: ReplicaMounts) -> list[LeftData]:
+def list_left(before: ReplicaMounts, after: ReplicaMounts) -> list[LeftFolder]:
     """Return the data that a replica would leave behind, by the rules above."""
-    found: dict[PurePosixPath, LeftData] = {}
+    found: dict[PurePosixPath, LeftFolder] = {}
     for rule in (_list_moved_databases, _list_replaced, _list_unmounted):
         for path, new in rule(before, after):
             old = before.locate(path)
             if old is not None and before.has_data(path):
-                found.setdefault(path, LeftData(path, old, new))
+                found.setdefault(path, LeftFolder(path, old, new))
     return [found[path] for path in sorted(found)]
 
 

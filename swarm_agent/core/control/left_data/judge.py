@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.left_data import advice, comparison
-from swarm_agent.core.control.left_data.comparison import LeftData, ReplicaMounts
+from swarm_agent.core.control.left_data.comparison import LeftFolder, ReplicaMounts
 from swarm_agent.core.objects import kept_volumes, volumes
 from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.databases.undeclared import build_layout, runs_same_program
@@ -162,10 +162,10 @@ def _resolve(service: Service, found: ReplicaMounts, slot: int) -> ReplicaMounts
 
 def _list_left(
     labels: Labels, template: TaskTemplate, before: ReplicaMounts, after: ReplicaMounts
-) -> list[LeftData]:
+) -> list[LeftFolder]:
     """Return what is left behind, except at paths that the new spec declares ephemeral."""
 
-    def is_ephemeral(one: LeftData) -> bool:
+    def is_ephemeral(one: LeftFolder) -> bool:
         target = before.find_target(one.path)
         is_unnamed = target in before.kept or one.new is None  # the declaration concerns no named volume
         return is_unnamed and kept_volumes.is_ephemeral(labels, template, str(target))

@@ -77,7 +77,9 @@ def review(p: Transaction, service: Service) -> Service:
         )
     elif is_held(service):
         status = None
+    reviewed = bookkeeping.record_hold(p.view, service, is_held=bool(reason))
     if status != service.update_status:
-        service = replace(service, update_status=status)
-        p.put(service)
-    return service
+        reviewed = replace(reviewed, update_status=status)
+    if reviewed is not service:
+        p.put(reviewed)
+    return reviewed

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.core.objects.base import Part
-from swarm_agent.core.objects.spec.specs import Labels
+from swarm_agent.core.objects.spec.specs import Labels, TaskTemplate
 
 
 class ImageLayout(Part, frozen=True, kw_only=True):
@@ -24,4 +24,5 @@ class ReplicaData(Part, frozen=True, kw_only=True):
     spent: str = ""  # the value of the label ``leave-data`` that has confirmed an earlier change
     next_revision_id: str = ""  # the revision to which ``next_layout`` belongs
     next_layout: ImageLayout | None = None
+    held_template: TaskTemplate | None = None  # that of ``revision_id``, while the current revision is held
     earlier: ReplicaData | None = None  # before the confirmed change that led here

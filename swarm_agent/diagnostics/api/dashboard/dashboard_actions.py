@@ -176,7 +176,7 @@ def _build_service_command(service: Service, form: Form) -> ActionCommand:
         return PauseUpdate(service.id)
     version = _number(form, "version")
     if do == "rollback":
-        return RollBackService(service.id, version)
+        return RollBackService(service.id, version, startable=True)
     if do == "continue":
         return UpdateService(service.id, version, service.spec)
     if do == "scale":

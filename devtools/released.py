@@ -44,6 +44,7 @@ DISK_FIXTURES = FIXTURES.with_name("disks")
 STACK_FIXTURES = FIXTURES.with_name("stacks")
 BEHAVIOUR_FIXTURES = FIXTURES.with_name("behaviour")
 STORY_FIXTURES = FIXTURES.with_name("stories")
+PREVIEW_FIXTURES = FIXTURES.with_name("previews")
 
 
 def is_available(commit: str) -> bool:
@@ -80,6 +81,7 @@ def write_fixtures(commit: str, only: str = "") -> None:
         ]
     if commit == LATEST:
         calls += [(folder / f"{commit}.json", []) for folder in (BEHAVIOUR_FIXTURES, STORY_FIXTURES)]
+        calls += [(PREVIEW_FIXTURES / f"{commit}.json.xz", [])]
     chosen = [(file, more) for file, more in calls if only in ("", file.parent.name)]
     if not chosen:
         sys.exit(f"{commit} has no fixtures in a folder {only}")

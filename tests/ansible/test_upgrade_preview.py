@@ -7,6 +7,7 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
 
 from devtools.hosts.hosts import ROOT
+from swarm_agent.diagnostics.upgrade.actions import ACTIONS
 from tests.ansible.fake_hosts import run_playbook
 
 INVENTORY = "[managers]\nstopped-1\nm1\nm2\n[workers]\nworker-1\n"
@@ -38,7 +39,7 @@ def test_one_working_manager_is_asked_with_the_new_rules(tmp_path, mode):
     output, calls = preview(tmp_path, results, *mode)
     assert output.count("db: host path /srv/db") == 1, output
     assert calls == [["m1", "swarm_upgrade_info"]] * 2
-    assert "0.13.0 in CHANGELOG.md" not in output
+    assert "older than 0.13" not in output
 
 
 def test_swarm_before_0_13_is_warned_of_the_changes_of_that_release(tmp_path):
@@ -46,6 +47,7 @@ def test_swarm_before_0_13_is_warned_of_the_changes_of_that_release(tmp_path):
     group = release.partition(GROUP)[2].partition("\n#### ")[0].replace("`", "")
     *titles, pin, restart = re.findall(r"^##### (.*)", group, re.MULTILINE)
     assert ("pin" in pin, "restart together" in restart) == (True, True)  # the playbook stops for these
+    titles += [action.title for action in ACTIONS]
     output, _ = preview(tmp_path, {"worker-1 swarm_host_info": {"migration": OLD}})
     assert [title for title in titles if output.count(title) != 1] == []
     assert f"checkout {_upgrade.PREVIOUS_COMMIT}" in output

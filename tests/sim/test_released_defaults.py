@@ -7,13 +7,16 @@ import json
 import locale
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from devtools.hosts.hosts import ROOT
 from devtools.released import LAST_0_12
+from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features
 from swarm_agent.data.departures.data import list_anonymous
+from swarm_agent.diagnostics.api import what_if
 from tests.lib.deployments.clients import PLUGINS
 from tests.lib.deployments.stories import Story
 from tests.lib.deployments.swarm import Swarm
@@ -98,7 +101,9 @@ def swarm(tmp_path):
         yield upgraded
 
 
-def test_preview_runs_the_new_rules_and_changes_nothing(tmp_path):
+def test_preview_runs_the_new_rules_and_changes_nothing(tmp_path, monkeypatch):
+    busy = HttpError(503, "already running a simulation")
+    monkeypatch.setattr(what_if, "outcomes", mock.AsyncMock(side_effect=[b"[]", busy, busy]))
     with upgrade(tmp_path, features.PREVIOUS) as swarm:
         assert swarm.apply("swarm_upgrade_info")["needs_program"]
         result = swarm.preview(check=True)
@@ -106,8 +111,11 @@ def test_preview_runs_the_new_rules_and_changes_nothing(tmp_path):
         assert result["lines"][-1].endswith("CHANGELOG.md.")
         swarm.assert_nothing_has_changed()
 
+        unsimulated = swarm.preview()
+        assert (unsimulated["lines"], len(unsimulated["warnings"])) == (result["lines"], 1)
+
         result = swarm.preview(python="/bin/false")
-        assert (result["lines"], result["warnings"]) == (
+        assert (result["lines"], result["warnings"][1:]) == (
             [],
             ["cannot list the required actions, so read all of them in CHANGELOG.md: exit code 1"],
         )

@@ -130,7 +130,7 @@ def capture_secrets(swarm, *calls):
 
 
 def check_required_actions(swarm):
-    """The released agent's Python runs the new rules, on that agent's responses."""
+    """The check names the changes of 0.13.0, and changes nothing."""
 
     def read_state():
         paths = ("/swarm", "/services", "/swarm-agent/identities", "/swarm-agent/policies")

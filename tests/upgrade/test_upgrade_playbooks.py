@@ -263,9 +263,9 @@ def check_failed_upgrade_is_rolled_back(swarm):
 def check_preview(swarm, *words):
     output = run_playbook(swarm, *UPGRADE, "--check", *words)
     is_old = not any(version.startswith("0.13.") for version in list_versions(swarm))
-    assert bool(re.search(r"shop_db: volume \S+shop_db", output)) == is_old
+    assert ("This check cannot see your scripts" in output) != is_old
     assert ("all required actions of 0.13.0" in output) == is_old
-    assert ("cannot list the" in output) == (swarm.commit == released.FORMAT_1)
+    assert "cannot list the" not in output
 
 
 def check_upgrade(swarm, *words):

@@ -36,6 +36,18 @@ ACTIONS: Final = (
         "task. Mount what a service only reads with :ro.",
         observations.find_waiting,
     ),
+    RequiredAction(
+        "An automatic failover waits until the service can run",
+        "Provide the missing images and host paths on the standbys. Copy a host directory into a named "
+        "volume, mount it with :ro, or list its path in the label swarm-agent.no-standby.",
+        observations.find_stalled,
+    ),
+    RequiredAction(
+        "More anonymous volumes outlive their task",
+        "If a service needs a fresh volume at each start, list the path in the label "
+        "swarm-agent.ephemeral-volumes.",
+        observations.find_kept,
+    ),
 )
 
 

@@ -9,33 +9,60 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.tasks import get_mounts
+from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.control.tasks import get_mounts, live
 from swarm_agent.core.objects import kept_volumes, volumes
-from swarm_agent.core.objects.spec.specs import Mount
-from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.databases.directories import is_server
+from swarm_agent.core.objects.stored.records import Service, VolumeClaim
+from swarm_agent.data.failover import readiness
+from swarm_agent.data.map import claims, data_map
 from swarm_agent.diagnostics.upgrade.observed import ObservedSwarm
 
 Subjects = Iterator[tuple[str, str]]
 
 
 def find_waiting(swarm: ObservedSwarm) -> Subjects:
-    """Yield the local data of each replica that the old leader would still start on another node."""
-    for service in filter(slot_volumes.is_tracked, swarm.view.services.all()):
+    """Yield the data for which a replica begins to wait."""
+    view = swarm.view
+    for service in filter(slot_volumes.is_tracked, view.services.all()):
         name = service.spec.name or ""
-        for slot in swarm.slots[service.id] or (1,):
-            mounts = get_mounts(swarm.view, slot_volumes.sketch_task(service, slot))
-            if (name, slot) in swarm.waiting or swarm.owned & mounts.keys():
-                continue
-            for data, mount in mounts.items():
-                is_awaited = not mount.read_only and slot_volumes.waits_for_data(service, mount)
-                if is_awaited and not _is_shared(swarm, data, mount):
-                    yield name, _describe_data(service, data, mount)
+        slots = {task.slot for task in view.tasks.by("service", service.id) if live(task)}
+        for slot in slots or {claim.slot for claim in view.volume_claims.by("service", name)}:
+            task = slot_volumes.sketch_task(service, slot)
+            mounts = get_mounts(view, task)
+            if any(data_map.find_binding(view, data) for data in mounts):
+                continue  # it follows a managed volume
+            for claim in claims.list_awaited(view, service, task):
+                path = kept_volumes.normalize(mounts[claim.volume].target)
+                data = (
+                    f"its files in {path}"
+                    if path in service.kept_paths
+                    else volumes.describe_data(claim.volume)
+                )
+                if (name, slot) in swarm.moving or (name, slot) not in swarm.awaiting:
+                    yield name, data
+                elif _may_be_unwritten(swarm, service, claim):
+                    yield name, f"{data} (if it has not written there)"
 
 
-def _is_shared(swarm: ObservedSwarm, data: str, mount: Mount) -> bool:
-    return data in swarm.shared or volumes.is_shared(None, data, mount)
+def _may_be_unwritten(swarm: ObservedSwarm, service: Service, claim: VolumeClaim) -> bool:
+    """Return whether the old leader may release a replica, although no simulation has shown that."""
+    has_target = len(swarm.stored.nodes) > 1
+    is_decided = claim.current.hostname in swarm.simulated or options_of(service).volume_affinity
+    return has_target and not (is_decided or is_server(service))
 
 
-def _describe_data(service: Service, data: str, mount: Mount) -> str:
-    path = kept_volumes.normalize(mount.target)
-    return f"its files in {path}" if path in service.kept_paths else volumes.describe_data(data)
+def find_kept(swarm: ObservedSwarm) -> Subjects:
+    """Yield the paths whose anonymous volumes begin to outlive their tasks."""
+    for stored in swarm.stored.services.all():
+        service = swarm.view.services.get(stored.id) or stored
+        yield from (
+            (stored.spec.name or "", one) for one in service.kept_paths if one not in stored.kept_paths
+        )
+
+
+def find_stalled(swarm: ObservedSwarm) -> Subjects:
+    """Yield the volumes whose automatic failover would wait, with the cause."""
+    for volume in swarm.view.volumes.all():
+        if cause := readiness.describe_wait(swarm.view, volume):
+            yield volume.id, cause

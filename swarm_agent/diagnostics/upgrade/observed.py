@@ -1,68 +1,66 @@
-"""Reads the responses of an earlier release's API, which may lack fields of the previous release."""
+"""Reads what the module ``swarm_upgrade_info`` has fetched from a manager of the previous release.
+
+A backup has the whole state, on which this release's rules run. The volume list and the simulated loss of
+each host show what the old leader decides.
+"""
 
 from __future__ import annotations
 
+import base64
 from collections import defaultdict
 from typing import NamedTuple
 
-from swarm_agent.core.control import kept_paths, slot_volumes
-from swarm_agent.core.control.revisions import revision_of
-from swarm_agent.core.objects import features, kept_volumes
-from swarm_agent.core.objects.databases.undeclared import list_undeclared
-from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.normalise import normalise
-from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
-from swarm_agent.core.objects.stored.records import Cluster, JobStatus, JoinTokens, RootCA, Service
-from swarm_agent.core.store import PendingView, Store
+from msgspec.structs import replace
 
+from swarm_agent.core.control import kept_paths, slot_volumes
+from swarm_agent.core.manager import backup
+from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.store import PendingView, Store
+from swarm_agent.data.map import claims
+
+Replica = tuple[str, int]  # the name of a service, and a slot
 _SERVICE_LABEL = "com.docker.swarm.service.id"
 
 
 class ObservedSwarm(NamedTuple):
-    view: PendingView  # the services as a leader at the current level will have recorded them
-    slots: defaultdict[str, set[int]]  # those with a task, by the id of their service
-    waiting: set[tuple[str, int]]  # the services and slots that already wait for a copy of their data
-    owned: set[str]  # the volumes whose users already wait for their owner
-    shared: set[str]  # the volumes and host paths on shared storage
+    stored: Store
+    view: PendingView  # the state as a leader at the current level will have recorded it
+    awaiting: set[Replica]  # they wait for their data, unless the old leader finds it unwritten
+    moving: set[Replica]  # they would start elsewhere if their host were lost now
+    simulated: set[str]  # the names of the hosts for which ``moving`` is known
 
 
 def read_swarm(responses: Json) -> ObservedSwarm:
-    """``responses``: what the module ``swarm_upgrade_info`` has collected."""
-    containers: defaultdict[str, list[Json]] = defaultdict(list)
-    for container in responses["containers"]:
-        containers[(container.get("Labels") or {}).get(_SERVICE_LABEL, "")].append(container)
-    slots: defaultdict[str, set[int]] = defaultdict(set)
-    for task in responses["tasks"]:
-        slots[task["ServiceID"]].add(task.get("Slot", 0))
-    volumes = responses["volumes"]
-    claims = (claim for one in volumes for claim in one.get("Claims") or ())
+    key = backup.parse_backup_key(responses["key"])
+    head, meta, pieces = backup.unseal(base64.b64decode(responses["backup"]), key)
+    store = Store(head.feature_level)
+    store.restore(meta.index, pieces)
+    shown = (claim for volume in responses["volumes"] for claim in volume["Claims"])
+    losses = [one for one in responses["losses"] if one["Quorum"]]  # otherwise no task is replaced
     return ObservedSwarm(
-        _build_view(normalise(responses["spec"], ClusterSpec), responses["services"], containers),
-        slots,
-        waiting={(one["Service"], one["Slot"]) for one in claims if one.get("Awaited")},
-        owned={one["Name"] for one in volumes if one.get("OnDrain")},
-        shared={one["Name"] for one in volumes if {copy["State"] for copy in one["Copies"]} == {"shared"}},
+        store,
+        _build_view(store, responses["containers"]),
+        awaiting={(one["Service"], one["Slot"]) for one in shown if one["Awaited"]},
+        moving={(one["Service"], one["Slot"]) for loss in losses for one in loss["Placed"] if one["Before"]},
+        simulated={host for loss in losses for host in loss["Lost"]},
     )
 
 
-def _build_view(cluster: ClusterSpec, services: list[Json], containers: dict[str, list[Json]]) -> PendingView:
-    """Record each service with the kept paths that its nodes will report.
-
-    Those are its containers' anonymous volumes, and the directory of a recognized server.
-    """
-    view = PendingView(Store())
-    root, tokens = RootCA(cert=b"", key=b"", digest=""), JoinTokens(worker="", manager="")
-    view.put(Cluster(id="", spec=cluster, root_ca=root, join_tokens=tokens, feature_level=features.CURRENT))
-    for shown in services:
-        spec = normalise(shown["Spec"], ServiceSpec)
-        revision = revision_of(shown["ID"], spec, ())
-        view.put(revision)
-        job = JobStatus() if defaults.is_job(spec) else None
-        view.put(Service(id=shown["ID"], spec=spec, revision_id=revision.id, job=job))
-    for service in view.services.all():
-        task, template = slot_volumes.sketch_task(service, 1), service.spec.task_template
-        mounts = [mount for one in containers[service.id] for mount in one.get("Mounts") or ()]
-        declared = kept_volumes.list_image_paths(task, template, {"Config": {}, "Mounts": mounts})
-        view.put(kept_paths.record(view, service, (*declared, *list_undeclared(template, None, declared))))
+def _build_view(store: Store, containers: list[Json]) -> PendingView:
+    """Raise the level, and record the volumes of images and the claims that the upgrade will add."""
+    view = PendingView(store)
+    assert store.cluster is not None
+    view.put(replace(store.cluster, feature_level=features.CURRENT))
+    mounts: defaultdict[str, list[Json]] = defaultdict(list)
+    for container in containers:
+        mounts[(container.get("Labels") or {}).get(_SERVICE_LABEL, "")] += container.get("Mounts") or ()
+    for service in store.services.all():
+        task, inspection = slot_volumes.sketch_task(service, 1), {"Config": {}, "Mounts": mounts[service.id]}
+        found = kept_volumes.list_image_paths(task, service.spec.task_template, inspection)
+        view.put(kept_paths.record(view, service, found))
+    for service in filter(slot_volumes.is_tracked, list(view.services.all())):
+        for slot in {task.slot for task in store.tasks.by("service", service.id)}:
+            for claim in claims.derive_claims(view, slot_volumes.sketch_task(service, slot)):
+                view.put(claim)
     return view

@@ -10,7 +10,8 @@ module: swarm_upgrade_info
 short_description: (Internal) List the required actions of an upgrade that concern this swarm
 version_added: 0.13.0
 description:
-  - Applies the new version's rules to the state of a swarm whose upgrade is not complete.
+  - Applies the new version's rules to the state of a swarm at the previous feature level.
+  - It reads that state as a backup, which the audit log records, and which it writes to no file.
   - Must run on a manager. What cannot be read gets a warning, so that it does not prevent an upgrade.
   - Internal to this collection's playbooks.
 extends_documentation_fragment:
@@ -50,7 +51,7 @@ actions:
   returned: success
   type: dict
 lines:
-  description: The same as text, with the steps to take. Empty if the swarm is upgraded, or cannot be read.
+  description: The same as text, with the steps to take. Empty at any other level, or after a failure.
   returned: success
   type: list
   elements: str
@@ -58,9 +59,9 @@ lines:
 
 import base64
 import json
+import os
 import tempfile
 from collections.abc import Iterator
-from http import HTTPStatus
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -68,10 +69,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _com
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
+WHAT_IF_TIMEOUT_S = 330  # the agent's own timeout is shorter
 
-def is_upgraded(client: _client.Client) -> bool:
+
+def is_at_previous_level(client: _client.Client) -> bool:
     level = _client.require_manager(client, any_release=True)["Swarm"]["FeatureLevel"]
-    return bool(level > _release_check.PREVIOUS)
+    return bool(level == _release_check.PREVIOUS)
 
 
 def list_containers(module: AnsibleModule, client: _client.Client, nodes: list[Any]) -> Iterator[Any]:
@@ -88,24 +91,26 @@ def list_containers(module: AnsibleModule, client: _client.Client, nodes: list[A
             )
 
 
-def list_volumes(client: _client.Client) -> list[dict[str, Any]]:
+def simulate_losses(module: AnsibleModule, client: _client.Client) -> list[dict[str, Any]]:
+    """Return what the old leader would do after the loss of each host."""
+    patient = _client.Client(client.path, timeout=max(client.timeout, WHAT_IF_TIMEOUT_S))
     try:
-        return list(client.get("/swarm-agent/volumes"))
+        return list(patient.get("/swarm-agent/what-if"))
     except ApiError as error:
-        if error.status != HTTPStatus.NOT_FOUND:  # the first releases lack this route
-            raise
+        module.warn(f"cannot simulate lost hosts, so the listed services may wait already: {error}")
         return []
 
 
 def fetch_report(module: AnsibleModule, client: _client.Client) -> dict[str, Any]:
-    nodes = client.get("/nodes")
+    """Run the new rules on a backup of the state, which stays in this host's memory."""
+    key = "SWMBAK-1-" + base64.b64encode(os.urandom(32)).decode().rstrip("=")
+    backup = client.call("POST", "/swarm-agent/backup", body={"Key": key}, raw=True)
     responses = {
-        "spec": client.get("/swarm")["Spec"],
-        "nodes": nodes,
-        "services": client.get("/services"),
-        "tasks": client.get("/tasks", {"filters": json.dumps({"desired-state": ["running"]})}),
-        "containers": list(list_containers(module, client, nodes)),
-        "volumes": list_volumes(client),
+        "key": key,
+        "backup": base64.b64encode(backup).decode(),
+        "volumes": client.get("/swarm-agent/volumes"),
+        "containers": list(list_containers(module, client, client.get("/nodes"))),
+        "losses": simulate_losses(module, client),
     }
     with tempfile.NamedTemporaryFile(suffix=".zip") as program:
         program.write(base64.b64decode(module.params["program"]))
@@ -129,7 +134,7 @@ def main() -> None:
     try:
         if module.params["program"]:
             report = fetch_report(module, client)
-        elif not is_upgraded(client):
+        elif is_at_previous_level(client):
             module.exit_json(changed=False, needs_program=True, **report)
     except (ApiError, OSError) as error:
         module.warn(f"cannot list the required actions, so read all of them in CHANGELOG.md: {error}")

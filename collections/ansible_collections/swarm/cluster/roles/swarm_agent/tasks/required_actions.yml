@@ -1,10 +1,10 @@
 ---
 # For a play with all hosts, after their facts. Changes nothing.
-# Only the rules of 0.13.0 can find whom its actions concern. A test keeps these titles equal to the changelog's.
-- name: Name the required actions of 0.13.0
+# The preview below needs a swarm of 0.13. A test keeps these titles equal to the changelog's and the preview's.
+- name: Name the required actions for a swarm before 0.13
   ansible.builtin.debug:
     msg:
-      - This swarm has agents or a feature level from before 0.13.0, so all required actions of 0.13.0 in CHANGELOG.md apply.
+      - This swarm is older than 0.13, so read all required actions of 0.13.0 and 0.14.0 in CHANGELOG.md.
       - "The upgrade cannot be undone. These changes can stop a service or close a port:"
       - "  Published ports obey ufw and firewalld"
       - "  All traffic between nodes is encrypted"
@@ -21,7 +21,10 @@
       - "  A task does not start in an empty host directory whose disk is not mounted"
       - "  A play gives a service the current content of its secrets and configs"
       - "  The proxy keeps its connections to tasks"
-      - "To list the services and hosts that they concern, set REPO to the URL of this project's repository, and run:"
+      - "  More replicas wait for their data"
+      - "  An automatic failover waits until the service can run"
+      - "  More anonymous volumes outlive their task"
+      - "To list whom the changes of 0.13.0 concern, set REPO to the URL of this project's repository, and run:"
       - '  git clone "$REPO" ../swarm-agent-0.13.0'
       - "  git -C ../swarm-agent-0.13.0 checkout 58d86d0ce"
       - "  ANSIBLE_COLLECTIONS_PATH=../swarm-agent-0.13.0/collections ansible-playbook swarm.cluster.upgrade -i hosts.ini --check"

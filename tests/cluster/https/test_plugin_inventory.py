@@ -12,7 +12,7 @@ from tests.cluster.https.test_role import HOST, NUMBERS, hosts  # noqa: F401
 pytestmark = [pytest.mark.part("https"), pytest.mark.timeout(1800)]
 SHARED = {
     "swarm_agent_rpc_port": 2388,
-    "swarm_agent_feature_level": 14,
+    "swarm_agent_feature_level": 15,
     "swarm_engine_settings": {"max-concurrent-downloads": 7},
     "swarm_trusted_fronts": ["192.0.2.0/24"],
 }

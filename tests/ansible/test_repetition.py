@@ -6,12 +6,10 @@ import http.client
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _repetition
-from msgspec.structs import replace
 
 from swarm_agent.cli import client, repetition
 from swarm_agent.core.api import write_keys
 from swarm_agent.core.api.routing import Where
-from swarm_agent.core.objects import features
 from swarm_agent.wiring.api import ROUTES
 from tests.unit.core.api.backend_double import play
 
@@ -71,18 +69,13 @@ def clock(monkeypatch):
 @pytest.mark.usefixtures("clock")
 @pytest.mark.parametrize("remove", [remove_with_swarmctl, remove_with_module])
 @pytest.mark.parametrize(
-    ("level", "losses", "result", "attempts"),
-    [
-        (features.CURRENT, 2, (True, False), 3),
-        (features.CURRENT, 99, (False, True), 11),
-        (features.PREVIOUS, 1, (False, True), 1),
-    ],
-    ids=["recovers", "deadline", "incomplete upgrade"],
+    ("losses", "result", "attempts"),
+    [(2, (True, False), 3), (99, (False, True), 11)],
+    ids=["recovers", "deadline"],
 )
-def test_lost_response(tmp_path, monkeypatch, remove, level, losses, result, attempts):
+def test_lost_response(tmp_path, monkeypatch, remove, losses, result, attempts):
     async def story(home):
         await home.ask("POST", "/secrets/create", SECRET)
-        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
         writes = lose_responses(monkeypatch, losses)
         assert await asyncio.to_thread(remove, home.path) == result
         assert (writes, len(home.backend.store.secrets)) == ([204] * attempts, 0)

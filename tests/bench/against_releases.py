@@ -21,7 +21,7 @@ from tests.cluster.swarm_lab import swarm_lab
 
 BEGIN = "<!-- from here on: written by ./run bench releases -->"
 BEGIN_COSTS = "<!-- from here on: written by ./run bench releases --cpu -->"
-RELEASES = {"0.12.0": released.LAST_0_12, "0.11.0": released.LAST_0_11}
+RELEASES = {"0.13.0": released.LAST_0_13, "0.12.0": released.LAST_0_12}
 HOSTS, SERVICES, CLIENTS = 30, 100, 16
 ROUNDS_PER_RUN = 5
 

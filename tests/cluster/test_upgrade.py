@@ -25,7 +25,7 @@ CLIENT = (sys.executable, str(Path(__file__).with_name("upgrade_client.py")))
 PATHS = ("/swarm", "/services", "/secrets", "/networks/app")
 RESTARTED_TOGETHER = (
     *(released.FORMAT_1, released.FORMAT_2, released.LAST_0_3, released.LAST_0_7),
-    *(released.LAST_0_8, released.LAST_0_9, released.LAST_0_10, released.LAST_0_11),
+    *(released.LAST_0_8, released.LAST_0_9, released.LAST_0_10, released.LAST_0_11, released.LAST_0_12),
 )
 
 

@@ -95,7 +95,7 @@ def a_node(rng: random.Random, id_: str) -> Node:
             availability=rng.choice(("active", "active", "drain")),
             labels=rng.choice(({}, {"swarm-agent.proxy": "true"})),
         ),
-        feature_level=rng.choice((14, 15, 15)),
+        feature_level=rng.choice((15, 16, 16)),
         number=rng.choice((0, NODES.index(id_) + 1, NODES.index(id_) + 1)),
         data_addr=rng.choice(("", f"192.0.2.{NODES.index(id_)}", "198.51.100.1")),
         manager_addr=rng.choice(("", "192.0.2.1:2377", "192.0.2.9:2390")),
@@ -270,7 +270,7 @@ def a_cluster(rng: random.Random, id_: str) -> Cluster:
         spec=ClusterSpec(labels=labels),
         root_ca=root,
         join_tokens=JoinTokens(worker="", manager=""),
-        feature_level=rng.choice((14, 15, 15)),
+        feature_level=rng.choice((15, 16, 16)),
         encrypted=rng.random() < 0.5,
     )
 

@@ -14,7 +14,7 @@ from swarm_agent.core.http.server import Response
 from swarm_agent.images.builds import project
 from tests.lib.fake_docker import LAYER, FakeDocker
 from tests.lib.saved_images import list_members, make_config, make_tar
-from tests.unit.core.api.backend_double import play, upgrade_nodes
+from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import with_nodes
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -50,7 +50,6 @@ def run(tmp_path, capsys, docker):
 
             swarmctl.socket = home.path
             with_nodes(home)
-            upgrade_nodes(home.backend)
             await asyncio.to_thread(story, swarmctl, home.backend.store)
 
         play(tmp_path, serve)

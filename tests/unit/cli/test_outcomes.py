@@ -13,7 +13,7 @@ from tests.unit.core.api.test_swarmctl_calls import swarmctl
 from tests.unit.data.backups.api.test_state_backup_commands import fail
 from tests.unit.https.api.test_certificates import HOST, deploy
 
-ACCEPTED = b"HTTP/1.1 200 OK\r\nSwarm-Min-Level: 14\r\nContent-Length: 0\r\n\r\n"
+ACCEPTED = b"HTTP/1.1 200 OK\r\nSwarm-Min-Level: 99\r\nContent-Length: 0\r\n\r\n"
 TRUNCATED = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{"
 
 

@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels.options import DEFAULTS, PID, PRIVILEGED
 from tests.unit.access.policy.test_writes import DEPLOY, POLICIES, build_service, build_stack, run
-from tests.unit.core.api.backend_double import replace, upgrade_nodes
+from tests.unit.core.api.backend_double import replace
 
 LABELS = [(PRIVILEGED, "true"), (PID, "host")]
 
@@ -99,7 +99,6 @@ def test_deployer_keeps_volumes_and_gets_no_login_of_another_stack(tmp_path):
             return ImageFacts(volumes=("/data",))
 
         used = []
-        upgrade_nodes(swarm.home.backend)
         await swarm.restrict()
         await swarm.deploy("admin", build_service(stack="blog"), stack="blog")
         swarm.home.backend.put(replace(swarm.get("blog_web"), registry_auth="private"))

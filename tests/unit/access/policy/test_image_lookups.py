@@ -2,7 +2,6 @@
 
 from swarm_agent.core.objects.image_facts import ImageFacts
 from tests.unit.access.policy.test_writes import DEPLOY, build_service, build_stack, run
-from tests.unit.core.api.backend_double import upgrade_nodes
 
 
 def recommend(**container):
@@ -14,7 +13,6 @@ def recommend(**container):
 def test_deployer_keeps_volumes_and_reads_only_listed_images(tmp_path):
     async def story(swarm):
         backend = swarm.home.backend
-        upgrade_nodes(backend)
         backend.registry = dict.fromkeys(("nginx:1", "other.test/app:1"), ImageFacts(volumes=("/data",)))
         await swarm.restrict()
         foreign = recommend(Image="other.test/app:1")
@@ -28,7 +26,6 @@ def test_deployer_keeps_volumes_and_reads_only_listed_images(tmp_path):
 
 def test_image_is_read_with_the_login_of_the_deployment(tmp_path):
     async def story(swarm):
-        upgrade_nodes(swarm.home.backend)
         await swarm.post("admin", DEPLOY, build_stack(recommend()) | {"RegistryAuth": {"shop_web": "e30="}})
         assert swarm.home.backend.registry_reads == [("nginx:1", ("e30=",))]
 

@@ -354,13 +354,6 @@ def a_node(id_: str, hostname: str, **more: Any) -> Node:
     return Node(id=id_, **fields)
 
 
-def upgrade_nodes(backend: Any) -> None:
-    """Let all nodes report the newest feature level, without which they keep no volume of an image."""
-    for node in list(backend.store.nodes.all()):
-        if node.feature_level != features.CURRENT:
-            backend.put(msgspec.structs.replace(node, feature_level=features.CURRENT))
-
-
 class House:
     """The API on its socket, the engine behind it, and a client."""
 

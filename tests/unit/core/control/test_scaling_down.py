@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, Placement, Preference, SpreadOver
 from tests.lib.levels import NEWEST
@@ -108,7 +108,7 @@ def test_slots_return_to_their_data_however_many_passes_that_takes(max_writes):
             a_spec(replicas, container_spec=container), labels={"swarm-agent.volume-affinity": "prefer"}
         )
 
-    cluster = build_cluster("a", level=features.PREVIOUS)
+    cluster = build_cluster("a")
     cluster.keeps_volumes, cluster.controllers.most = True, max_writes
     service_id = cluster.create(declare(4))
     cluster.settle()

@@ -5,7 +5,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import PULL_STALLED
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -297,7 +296,7 @@ def test_job_that_outlasts_its_schedule_is_overdue(c):
 
 
 def test_job_that_exceeds_its_time_limit_has_failed():
-    c = ModelCluster(level=features.PREVIOUS)
+    c = ModelCluster()
     c.add_node("n1")
     c.create(a_spec(mode=JOB, labels=EVERY_MINUTE | {"swarm-agent.job.timeout": "50s"}))
     c.advance(160)

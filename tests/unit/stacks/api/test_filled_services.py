@@ -7,7 +7,6 @@ import msgspec
 import pytest
 
 from devtools.released import STACK_FIXTURES
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import list_kept
 from swarm_agent.core.store import Group, StoreEntry, encode_entry
 from swarm_agent.wiring.conversions import CONVERSIONS
@@ -34,7 +33,6 @@ def restore(s):
     writes = tuple(replace(one, record=convert(store, one.record)) for one in writes)
     entry = StoreEntry(s.home.backend.now(), (Group("", writes),))
     assert store.apply(store.index + 1, 1, encode_entry(entry)).accepted[0]
-    s.home.backend.put(*(replace(node, feature_level=features.CURRENT) for node in store.nodes.all()))
     s.write("compose.yaml", json.dumps(recorded["stacks"]["wiki"]))
     return recorded
 

@@ -6,11 +6,9 @@ import msgspec
 import pytest
 
 from devtools.released import LAST_0_8, LAST_0_9, STACK_FIXTURES
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.store import Group, StoreEntry, encode_entry
-from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_stacks
 from tests.unit.stacks.api.test_stack_defaults import RECOMMENDED, set_label
 
@@ -29,7 +27,6 @@ def restore(s, path):
     writes = tuple(one for one in group.writes if not store.tables[type(one.record)].get(one.record.id))
     entry = StoreEntry(s.home.backend.now(), (Group("", writes),))
     assert store.apply(store.index + 1, 1, encode_entry(entry)).accepted[0]
-    s.home.backend.put(*(replace(node, feature_level=features.CURRENT) for node in store.nodes.all()))
     s.home.backend.registry["postgres:15"] = ImageFacts(volumes=("/var/lib/postgresql/data", "/archive"))
     return fixture["files"]["compose.yaml"]
 

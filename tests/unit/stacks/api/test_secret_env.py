@@ -19,7 +19,7 @@ from swarm_agent.data.placement.one_off_jobs import derive_job
 from tests.lib.fake_files import FakeFiles
 from tests.unit.access.policy import test_writes as policies
 from tests.unit.core.agent import test_contents as contents
-from tests.unit.core.api.backend_double import play, replace, upgrade_nodes
+from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_given_names import VIEW, answers
 from tests.unit.https.api.test_http_routes import update
 from tests.unit.stacks.api.test_private_ports import get_service, get_spec
@@ -38,8 +38,6 @@ def build_file(label="A=key", declared=None, **more):
 
 
 async def deploy(s, *label, **more):
-    if not any(node.feature_level for node in s.home.backend.store.nodes.all()):
-        upgrade_nodes(s.home.backend)
     s.write("compose.yaml", build_file(*label, **more))
     output = "\n".join(await s.deploy())
     assert "exit" not in output

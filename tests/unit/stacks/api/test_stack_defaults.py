@@ -7,7 +7,6 @@ from urllib.parse import quote
 import pytest
 
 from swarm_agent.access.api.scoped_backend import ScopedBackend
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.stacks.api.preparation.swarm_state import add_swarm_state
@@ -33,12 +32,6 @@ async def set_label(s, value="true"):
     swarm = await s.home.get("/swarm")
     spec = {**swarm["Spec"], "Labels": {SETTING: value}}
     return await s.home.ask("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
-
-
-def upgrade_nodes(s):
-    s.home.backend.put(
-        *(replace(n, feature_level=features.CURRENT) for n in s.home.backend.store.nodes.all())
-    )
 
 
 def find(s, name):
@@ -277,7 +270,6 @@ def test_deployer_sees_the_setting_but_not_all_volumes(shop):
 @pytest.mark.parametrize("choice", [RECOMMENDED, DOCKER])
 def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
     async def story(s):
-        upgrade_nodes(s)
         s.home.backend.registry["registry.test/db:1"] = ImageFacts(volumes=("/var/lib/mysql", "/logs"))
         s.write("compose.yaml", choice + FILE.replace('["data:', '[/own, "data:'))
         assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []

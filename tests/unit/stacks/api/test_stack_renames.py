@@ -7,7 +7,6 @@ import pytest
 from swarm_agent.cli.stacks import deployment
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.kept_volumes import complete_spec
-from tests.unit.core.api.backend_double import upgrade_nodes
 from tests.unit.stacks.api import test_stacks
 from tests.unit.stacks.api.test_stack_defaults import DOCKER, FILE, RECOMMENDED, find, list_labels
 
@@ -19,7 +18,6 @@ GLOBAL = "deploy: {mode: global}"
 
 
 def write(s, name, *fields, volume=""):
-    upgrade_nodes(s.home.backend)
     s.home.backend.registry.setdefault(IMAGE, ImageFacts(volumes=("/html",)))
     body = ", ".join([f"image: {IMAGE}", *fields, *(["volumes: ['old:/html']"] if volume else [])])
     volumes = f'volumes: {{old: {{name: "{volume}"}}}}' if volume else ""

@@ -277,7 +277,7 @@ def test_hanging_storage_ends_the_download(node, monkeypatch):
 )
 def test_response_that_breaks_off_is_a_failure(tmp_path, verb, body):
     head = (
-        "HTTP/1.1 200 OK|Transfer-Encoding: chunked|Swarm-Min-Level: 14|"
+        "HTTP/1.1 200 OK|Transfer-Encoding: chunked|Swarm-Min-Level: 99|"
         "Swarm-File-Size: 3|Swarm-Backup: 1|Swarm-Backup-At: 1||"
     )
     with socket.create_server(str(tmp_path / "api"), family=socket.AF_UNIX) as server:

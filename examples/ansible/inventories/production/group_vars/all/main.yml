@@ -7,4 +7,4 @@ ansible_user: admin
 ansible_become: true
 
 # To stop runs that would install another version of the agent, uncomment the next line.
-# swarm_agent_version: "0.13.0"
+# swarm_agent_version: "0.14.0"

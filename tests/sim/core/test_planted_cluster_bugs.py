@@ -327,7 +327,7 @@ def nodes_that_are_unknown_join_anew(m: pytest.MonkeyPatch) -> None:
 
 
 def any_copy_of_a_volume_will_do(m: pytest.MonkeyPatch) -> None:
-    m.setattr("swarm_agent.data.map.claims.derive_claims", lambda view, task: [])
+    m.setattr("swarm_agent.data.map.claims.derive_claims", lambda view, task, **_: [])
 
 
 def required_volumes_are_preferred(m: pytest.MonkeyPatch) -> None:

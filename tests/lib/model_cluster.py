@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.core.control import kept_paths
 from swarm_agent.core.control.controllers import Controllers
 from swarm_agent.core.control.model import ClusterModel
 from swarm_agent.core.control.orchestrator import jobs
@@ -120,7 +121,8 @@ class ModelCluster(ClusterModel):
         service_id = self.id()
         revision = revision_of(service_id, spec, networks)
         job = JobStatus(last_execution=self.now) if defaults.is_job(spec) else None
-        self.write(revision, Service(id=service_id, spec=spec, revision_id=revision.id, job=job))
+        service = Service(id=service_id, spec=spec, revision_id=revision.id, job=job)
+        self.write(kept_paths.classify(self.store, service, revision), service)
         return service_id
 
     def update(self, service_id: str, spec: ServiceSpec, networks: tuple[str, ...] = ()) -> None:
@@ -138,6 +140,7 @@ class ModelCluster(ClusterModel):
         )
         if service.job is not None:
             changed = jobs.again(changed, self.now)
+        revision = kept_paths.classify(self.store, changed, revision)
         self.write(*(() if self.store.revisions.get(revision.id) else (revision,)), changed)
 
     def roll_back(self, service_id: str) -> None:

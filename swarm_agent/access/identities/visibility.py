@@ -58,6 +58,7 @@ from swarm_agent.core.objects.stored.records import (
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import list_volume_keys
 from swarm_agent.core.store import Store
+from swarm_agent.core.store.policies import list_namesake_volumes
 
 
 class ReadScope(NamedTuple):
@@ -218,6 +219,7 @@ def _find_volumes(store: Store, scope: ReadScope, services: list[Service]) -> se
     }
     others = [service for service in store.services.all() if not scope.owns(service.spec.labels)]
     foreign = {name for service in others for name in list_volume_keys(service)}
+    foreign.update(name for stack in scope.stacks for name in list_namesake_volumes(store, stack))
     # "shop_eu_data" has the prefix of the stack shop, but may belong to shop_eu.
     stacks = {*store.stacks.rows, *(service.spec.labels.get(STACK_LABEL, "") for service in others)}
     longer = tuple(f"{stack}_" for stack in stacks - scope.stacks if _has_prefix(scope, stack))

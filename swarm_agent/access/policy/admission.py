@@ -278,7 +278,12 @@ def list_trespasses(view: View, row: Service | Network | Secret | Config | Clust
     for noun, name in _list_names(row):
         if policy := find_reserving_policy(view, name.strip()):
             yield f"{noun} {name} is reserved to the restricted stack {policy.id}"
-    for image in _list_images(row.spec) if isinstance(row, Service) else ():
+    if not isinstance(row, Service):
+        return
+    # Its image may declare volumes, which become known only after this check.
+    if policy := get_policy(view, (row.spec.name or "").lower()):
+        yield f"the name is reserved to the restricted stack {policy.id}, whose prefix its volumes would get"
+    for image in _list_images(row.spec):
         if "@" not in image and (policy := get_policy(view, find_uploading_stack(image))):
             yield f"the tag of image {image} is reserved to the restricted stack {policy.id}: add its digest"
 

@@ -15,6 +15,7 @@ from swarm_agent.core.objects.spec import defaults, local_networks, specs
 from swarm_agent.core.objects.spec.constraints import parse_constraint
 from swarm_agent.core.objects.underlay import ENCRYPTED_OPTION, MTU_OPTION
 from swarm_agent.core.objects.volumes import find_details
+from swarm_agent.core.store.policies import list_namesake_volumes
 
 DOCKER_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 DEFAULT_CAPABILITIES = frozenset(
@@ -89,6 +90,8 @@ def _check_volume(scope: Scope, source: str) -> Iterator[str]:
         matches: Callable[[str], object] = source.__eq__  # compiling takes long for thousands of mounts
         if len(parts) > 1:
             matches = re.compile("[0-9a-z]+".join(map(re.escape, parts))).fullmatch
+        for name in sorted(filter(matches, list_namesake_volumes(scope.view, scope.stack)))[:1]:
+            yield f"volume {name} belongs to a service outside the stack, and is not in the policy's volumes"
         for node in scope.view.nodes.all():
             for name in filter(matches, node.description.volume_details or ()):
                 details = find_details(node, name)

@@ -66,6 +66,11 @@ def record(service: Service, revision: Revision, *, keeps_volumes: bool) -> Revi
     return revision if data == revision.data else replace(revision, data=data)
 
 
+def list_index_keys(revision: Revision) -> set[str]:
+    """Return the sources under which the store finds a revision. A kept volume is never shared storage."""
+    return {one.source for one in revision.data if not one.is_kept}
+
+
 def has_state(data: Iterable[DataMount]) -> bool:
     """Return whether tasks keep their host names, and get time to start and to upgrade their data.
 

@@ -130,18 +130,24 @@ def format_stop(container: str, project: str) -> str:
     return f"on that node, run {command}"
 
 
-def list_writable(service: str, labels: Mapping[str, str], template: TaskTemplate) -> Iterator[WritableMount]:
-    """Yield the named volumes and host paths that a service can write to, except those with templates."""
+def list_writable(
+    service: str, labels: Mapping[str, str], template: TaskTemplate, slot: int = 0
+) -> Iterator[WritableMount]:
+    """Yield the named volumes and host paths that a service can write to.
+
+    Those with templates are left out, except that a given ``slot`` is filled in.
+    """
     container = defaults.container(template)
     for mount in container.mounts or ():
+        source = (mount.source or "").replace("{{.Task.Slot}}", str(slot)) if slot else mount.source
         is_stored = (mount.type or "bind") in ("bind", "volume")
-        if is_stored and not mount.read_only and mount.source and "{{" not in mount.source:
+        if is_stored and not mount.read_only and source and "{{" not in source:
             driver = mount.volume_options and mount.volume_options.driver_config
             yield WritableMount(
                 service=service,
                 stack=labels.get(STACK_LABEL, ""),
                 image=container.image or "",
-                source=mount.source,
+                source=source,
                 device=get_bound_path((driver and driver.options) or {}),
             )
 

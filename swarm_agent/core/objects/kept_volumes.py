@@ -45,6 +45,7 @@ ANONYMOUS_LABEL = f"{PREFIX}anonymous"
 ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
 _PER_SLOT = "_{{.Task.Slot}}"
 _SUFFIX = re.compile(r"-[0-9a-f]{6}_[0-9]+$")
+_NAME = re.compile(rf"([\w.-]+)_[A-Za-z0-9-]*-[0-9a-f]{{6}}(_[0-9]+|{re.escape(_PER_SLOT)})?")
 _MAX_SLUG = 40
 # A package manager fills these when the image is built, so each new image has to bring its own.
 _PACKAGES = re.compile(r".*/(node_modules|bower_components|vendor|vendor/bundle|\.?venv|site-packages|deps)")
@@ -68,9 +69,20 @@ def is_kept(service: str, mount: Mount) -> bool:
     return source == build_name(service, normalize(mount.target), is_global=True)
 
 
+def is_added(mount: Mount) -> bool:
+    """Return whether nodes add this mount to a spec."""
+    return ANONYMOUS_LABEL in ((mount.volume_options and mount.volume_options.labels) or ())
+
+
 def has_kept_name(service: str, volume: str) -> bool:
     """Return whether a volume's name has the form of those that are kept for the service's replicas."""
     return bool(volume.startswith(f"{service}_") and _SUFFIX.search(volume))
+
+
+def find_service_name(volume: str) -> str:
+    """Return the service that would keep a volume with this name, or "". Its slot may be a template."""
+    found = _NAME.fullmatch(volume)
+    return found[1] if found else ""
 
 
 def list_kept(service: str | None, template: TaskTemplate) -> dict[str, Mount]:

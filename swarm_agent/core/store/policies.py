@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from swarm_agent.core.objects import data_mounts, kept_volumes
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import EnginePlugin, Node, Service, Task
@@ -56,3 +58,16 @@ def hides_names(view: View, labels: Mapping[str, str], network_id: str) -> bool:
         return False
     network = view.networks.get(network_id)
     return network is None or (network.spec.labels or {}).get(STACK_LABEL) != policy.id
+
+
+def list_namesake_volumes(view: View, stack: str) -> set[str]:
+    """Return the kept volumes of a present or removed service that has the stack's name, and so its prefix.
+
+    Such a service is from before the policy, or from before its name was reserved.
+    """
+    names = {claim.volume for claim in view.volume_claims.by("service", stack)}
+    for service in view.services.by("name", stack):
+        slots = range(1, max(defaults.replicas(service.spec), 1) + 1)
+        sources = [one.source for one in data_mounts.list_of_service(service)]
+        names.update(source.replace("{{.Task.Slot}}", str(slot)) for source in sources for slot in slots)
+    return {name for name in names if kept_volumes.find_service_name(name) == stack}

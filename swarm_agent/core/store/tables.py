@@ -8,6 +8,7 @@ from functools import wraps
 from operator import attrgetter
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast
 
+from swarm_agent.core.objects import data_mounts
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.databases import directories
 from swarm_agent.core.objects.enums import TaskState
@@ -104,7 +105,7 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
         },
         "http-host": lambda s: http_routes.list_index_keys(s.spec.labels),
     },
-    Revision: {"data-directory": directories.list_index_keys},
+    Revision: {"data-directory": directories.list_index_keys, "data-source": data_mounts.list_index_keys},
     Node: {
         "held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports},
         "has-firewall": lambda n: () if n.description.firewall is None else (True,),

@@ -10,18 +10,21 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
-from swarm_agent.core.control.tasks import group_by_slot, live, lost_node, runs_under_lease
+from swarm_agent.core.control.tasks import get_mounts, group_by_slot, live, lost_node, runs_under_lease
+from swarm_agent.core.objects import data_mounts
 from swarm_agent.core.objects.databases import catalogue, servers
 from swarm_agent.core.objects.databases.directories import (
     OWN_VOLUME,
     ServerDirectory,
+    get_index_key,
+    get_kept_key,
     list_opened,
     resolve_opened,
 )
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Labels, Mount, TaskTemplate
-from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task, VolumeClaim
 from swarm_agent.core.objects.volumes import TEMPLATED, is_shared, needs_several_nodes
 from swarm_agent.core.store import View, slot_index_key
 
@@ -51,12 +54,12 @@ def list_own(view: View, task: Task, node: Node | None) -> dict[ServerDirectory,
     revision, service = view.revisions.get(task.revision_id), view.services.get(task.service_id)
     if revision is None or (service is not None and defaults.is_job(service.spec)):
         return {}
-    return resolve_opened(revision.template, task, node)
+    return resolve_opened(data_mounts.complete_revision(service, revision), task, node)
 
 
 def list_revisions(view: View, directories: Collection[ServerDirectory]) -> list[Revision]:
     """Return the revisions whose tasks may open one of these directories."""
-    keys = sorted({TEMPLATED, *(one.place for one in directories)}) if directories else ()
+    keys = sorted({TEMPLATED, *(get_index_key(one.place) for one in directories)}) if directories else ()
     return list({one.id: one for key in keys for one in view.revisions.by("data-directory", key)}.values())
 
 
@@ -77,14 +80,32 @@ def _list_uses(view: View, task: Task, directories: Collection[ServerDirectory])
 
 
 def list_open(view: View, directories: Collection[ServerDirectory]) -> Iterator[DirectoryUse]:
-    """Yield the tasks that may have one of these directories open, or are about to.
-
-    A lost node may only be cut off, so its tasks count until it is removed or their lease has expired.
-    """
+    """Yield the tasks that may have one of these directories open, or are about to."""
     for task in (task for slot in _list_slots(view, directories) for task in slot):
-        for use in () if task.status.state.terminal else _list_uses(view, task, directories):
-            if not (lost_node(use.node) and use.node.status.fenced and runs_under_lease(view, task)):
-                yield use
+        if (node := view.nodes.get(task.node_id)) and may_run(view, task, node):
+            yield from _list_uses(view, task, directories)
+
+
+def may_run(view: View, task: Task, node: Node) -> bool:
+    """A lost node may only be cut off, so its tasks count until it is removed or their lease has expired."""
+    is_fenced = lost_node(node) and node.status.fenced and runs_under_lease(view, task)
+    return not (task.status.state.terminal or is_fenced)
+
+
+def list_namesakes(view: View, service: Service) -> list[DirectoryUse]:
+    """Return the servers of a removed service with this name that may still have a kept volume open.
+
+    The new service gets the same volumes, but its revision lacks them until a node has seen its image.
+    """
+    revisions = view.revisions.by("data-directory", get_kept_key(service.spec.name or ""))
+    removed = sorted({one.service_id for one in revisions if view.services.get(one.service_id) is None})
+    return [
+        DirectoryUse(task, directory, mount, node)
+        for task in chain.from_iterable(view.tasks.by("service", id_) for id_ in removed)
+        if task.service_name == service.spec.name
+        if (node := view.nodes.get(task.node_id)) and may_run(view, task, node)
+        for directory, mount in list_own(view, task, node).items()
+    ]
 
 
 def is_shared_on(node: Node, directory: ServerDirectory, mount: Mount) -> bool:
@@ -122,10 +143,10 @@ def find_only_copy(view: View, service: Service, task: Task) -> DirectoryUse | N
     Such a replica would corrupt that copy, or serve an empty one. Replicas that are placed together are
     members of a cluster, and so is one that joins several copies.
     """
-    own = resolve_opened(service.spec.task_template, task, None)
+    own = list_own(view, task, None)
     if not own or has_own_copies(service) or has_run(view, task):
         return None
-    uses = list_copies(view, own) or _list_resting(view, task, own)
+    uses = list_copies(view, own) or list_owners(view, service, own)
     if len({use.node.id for use in uses}) != 1:
         return None
     use = uses[0]
@@ -159,15 +180,27 @@ def has_one_server(service: Service) -> bool:
     return is_sql and defaults.is_replicated(service.spec) and not list_opened(container)
 
 
-def _list_resting(view: View, task: Task, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
-    """Return the copies of the services that were stopped or scaled to 0 while a task waited for them."""
+def list_owners(view: View, service: Service, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
+    """Return the copies of these directories on which another service has a claim, and this one has none.
+
+    That service owns a copy as long as it exists and opens it, even if it is stopped or has no replica.
+    """
+    others = (view.services.get(id_) for id_ in _list_service_ids(view, directories) if id_ != service.id)
     found = []
-    for service in filter(None, map(view.services.get, _list_service_ids(view, directories))):
-        if service.id != task.service_id and 0 < task.created_at < service.updated_at:
-            for claim in view.volume_claims.by("service", service.spec.name):
-                sketch = replace(slot_volumes.sketch_task(service, claim.slot), node_id=claim.current.node_id)
-                found += _list_uses(view, sketch, directories)
+    for other in filter(None, others):
+        for claim in view.volume_claims.by("service", other.spec.name):
+            if claim.current.deleted or _has_claim(view, service, claim):
+                continue
+            sketch = replace(slot_volumes.sketch_task(other, claim.slot), node_id=claim.current.node_id)
+            if mount := get_mounts(view, sketch).get(claim.volume):
+                uses = _list_uses(view, sketch, directories)
+                found += (use for use in uses if use.mount.target == mount.target)
     return found
+
+
+def _has_claim(view: View, service: Service, other: VolumeClaim) -> bool:
+    own = view.volume_claims.by("service", service.spec.name)
+    return any((one.volume, one.current.node_id) == (other.volume, other.current.node_id) for one in own)
 
 
 def has_run(view: View, task: Task) -> bool:
@@ -188,8 +221,9 @@ def list_common(service: Service, template: TaskTemplate) -> dict[ServerDirector
 def describe_second_server(use: DirectoryUse, service: Service) -> str:
     """Return why a new replica cannot start, and the remedy."""
     data, user = use.directory.describe(use.mount), use.name_task(service.spec.labels)
+    verb = "is in use by" if use.task.id else "belongs to"  # only a claim has a task without an id
     cause = (
-        f"the database in {data} is in use by {user} on node {use.node.description.hostname}, and a second "
+        f"the database in {data} {verb} {user} on node {use.node.description.hostname}, and a second "
         "server would corrupt it or start empty"
     )
     return f"{cause}: {ONE_REPLICA if use.task.service_id == service.id else OWN_VOLUME}"

@@ -18,8 +18,6 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects.spec import defaults
@@ -92,15 +90,6 @@ def _reads_only_copy(view: View, task: Task) -> bool:
         for name, mount in get_mounts(view, task).items()
         if not is_directory(name)
     )
-
-
-def list_directories(view: View, names: Iterable[str]) -> list[VolumeClaim]:
-    """Return the claims on the host directories for which the users of these volumes wait."""
-    users = data_map.list_group_users(view, names)
-    awaited = (
-        claims.list_awaited(view, u.service, slot_volumes.sketch_task(u.service, u.slot)) for u in users
-    )
-    return [claim for own in awaited for claim in own if is_directory(claim.volume)]
 
 
 def locate_claim(view: View, claim: VolumeClaim) -> str:

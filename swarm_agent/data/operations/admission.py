@@ -8,10 +8,9 @@ from swarm_agent.access.policy.permissions import SHARED_VOLUMES
 from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
-from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
+from swarm_agent.core.objects.databases.server_data import list_service_data
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, PermissionDenied
 from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.core.objects.labels.host_paths import BACKUP
 from swarm_agent.core.objects.labels.options import options
@@ -145,13 +144,6 @@ def _check_writers(view: View, service: Service, slots: list[VolumeUser], name: 
     )
 
 
-def _list_database_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
-    spec = complete_spec(service)
-    return (
-        set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template), images)
-    )
-
-
 def _check_one_server(
     view: View,
     service: Service,
@@ -163,7 +155,7 @@ def _check_one_server(
     found = {
         user.service.id: {
             (data.product, data.path)
-            for data in _list_database_data(user.service, images)
+            for data in list_service_data(user.service, images)
             if data.product and data.source == user.mounts[name].source
         }
         for user in writers
@@ -181,7 +173,7 @@ def _find_second_server(
     service: Service, written: Mapping[str, Mount], images: Mapping[str, ImageFacts]
 ) -> str:
     """All writers run on one node, so two tasks of a database would open the same files."""
-    sources = {data.source for data in _list_database_data(service, images)}
+    sources = {data.source for data in list_service_data(service, images)}
     has_replicas = defaults.replicas(service.spec) > 1 or options_of(service).autoscaling is not None
     for name, mount in written.items():
         text = f"two database servers would corrupt volume {name}"

@@ -13,10 +13,11 @@ from swarm_agent.core.objects.databases.directories import (
     OWN_VOLUME,
     ServerDirectory,
     is_server,
-    list_opened,
+    list_possible,
     resolve_opened,
 )
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
@@ -72,23 +73,24 @@ def _sketch_tasks(service: Service) -> list[Task]:
 
 
 def _list_all(service: Service) -> dict[ServerDirectory, Mount]:
-    template = service.spec.task_template
-    if not list_opened(defaults.container(template)):
+    template = complete_spec(service).task_template
+    if not list_possible(defaults.container(template)):
         return {}
     found = (resolve_opened(template, task, None) for task in _sketch_tasks(service))
     return {directory: mount for one in found for directory, mount in one.items()}
 
 
 def _find_problem(view: View, service: Service) -> str:
-    if servers.has_one_server(service) and _count(view, service) > 1:
-        return servers.describe_split(view, service, slot_volumes.sketch_task(service, _UNUSED_SLOT))
+    added = slot_volumes.sketch_task(service, _UNUSED_SLOT)
+    if _count(view, service) > 1 and (split := servers.describe_split(view, service, added)):
+        return split
     if not (own := _list_all(service)) or not _count(view, service):
         return ""
     return _describe_replicas(view, service) or _describe_other_service(view, service, own)
 
 
 def _describe_replicas(view: View, service: Service) -> str:
-    common = servers.list_common(service, service.spec.task_template)
+    common = servers.list_common(service, complete_spec(service).task_template)
     if not common or (count := _count(view, service)) <= 1:
         return ""
     directory, mount = min(common.items(), key=lambda item: item[0])
@@ -105,13 +107,14 @@ def _describe_replicas(view: View, service: Service) -> str:
 
 def _describe_other_service(view: View, service: Service, own: dict[ServerDirectory, Mount]) -> str:
     nodes = _list_nodes(view, service)
-    copies = servers.list_copies(view, own)
+    copies = [*servers.list_copies(view, own), *servers.list_owners(view, service, own)]
     has_own = servers.has_run(view, _sketch_tasks(service)[0]) and not defaults.is_global(service.spec)
     for revision in servers.list_revisions(view, own):
         other = view.services.get(revision.service_id)
-        if other is None or other.id == service.id or not _count(view, other):
+        if other is None or other.id == service.id:
             continue
-        used = [use.node for use in copies if use.task.service_id == other.id] or _list_nodes(view, other)
+        used = [use.node for use in copies if use.task.service_id == other.id]
+        used = used or (_list_nodes(view, other) if _count(view, other) else [])
         for directory in sorted(own.keys() & _list_all(other).keys()):
             is_shared = any(servers.is_shared_on(node, directory, own[directory]) for node in used)
             is_near = not (has_own or servers.has_own_copies(service)) and any(n in nodes for n in used)

@@ -15,7 +15,8 @@ from swarm_agent.core.objects.kept_volumes import AFFINITY, has_kept_name
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.volumes import describe_data, find_details, is_directory
 from swarm_agent.core.store import View
-from swarm_agent.data.map import claims, data_map, other_copies, task_data
+from swarm_agent.data.failover import left_directories
+from swarm_agent.data.map import claims, data_map, other_copies
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.host_paths import replace_filter
 
@@ -72,7 +73,7 @@ def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable
     name, details = claim.volume, find_details(source, claim.volume)
     if is_directory(name) or lost_node(source) or (details and details.digest):
         return ""
-    if data_map.list_claimed(view, name) != {source.id} or task_data.list_directories(view, [name]):
+    if data_map.list_claimed(view, name) != {source.id} or left_directories.list_claims(view, [name]):
         return ""
     group = data_map.list_group(view, name)
     for node in sorted(targets, key=lambda one: not _has_rsync(one)):

@@ -40,6 +40,7 @@ from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.findings import managed_volumes, volumes
 from swarm_agent.data.map import claims, task_data
+from swarm_agent.data.placement import single_writer
 from swarm_agent.data.placement.volume_affinity import choose_node
 from swarm_agent.diagnostics.findings import autoscaling
 from swarm_agent.stacks.deployments.rollback_hold import UpgradeHold
@@ -191,7 +192,8 @@ def _explained(
     replaced = moved_from(view, task)
     key = (task.revision_id, "" if replaced is None else replaced.node_id, task.preset)
     if any(reason.code == "volume" for reason in task.reasons):
-        if is_server(service):  # its reason may be another server, which only the scheduler finds
+        # Its reason may be another writer, which only the scheduler finds.
+        if is_server(service) or single_writer.list_blocking(view, task):
             return Explanation(0, task.reasons)
         preferences = preferences_of(revision, service, view, usage, key[1])
         if wait := choose_node(view, usage, task, demand_of(revision, view), preferences).wait:

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from swarm_agent.core.control.tasks import at_work
-from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
+from swarm_agent.core.objects.databases.server_data import ServerData, list_service_data
 from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
-from swarm_agent.core.objects.volumes import list_mounts
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
@@ -42,11 +40,7 @@ def _join_names(service: Service, users: list[VolumeUser]) -> str:
 
 
 def _list_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
-    template = service.spec.task_template
-    if defaults.is_job(service.spec) or not list_mounts(template):
-        return set()
-    found = list_server_data(defaults.container(template), images)
-    return {data for data in found if not data.has_variable_path}
+    return {data for data in list_service_data(service, images) if not data.has_variable_path}
 
 
 def _group_by_files(

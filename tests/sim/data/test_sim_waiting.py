@@ -159,6 +159,7 @@ def test_caches_and_the_system_and_shared_storage_hold_no_task(tmp_path):
             VOLUME | {"Source": "export", "Target": "/export", "VolumeOptions": nfs},
             VOLUME | {"Source": "bound", "Target": "/bound", "VolumeOptions": bound},
             *({"Type": "bind", "Source": one, "Target": f"/host{one}"} for one in ("/var/log", "/proc")),
+            UpdateConfig={"Order": "start-first"},
         )
         site.cut_power(site.write(DIRECTORY))
         assert len(site.list_hosts()) == 1
@@ -172,7 +173,7 @@ def mount_nfs(site, name):
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_task_on_a_network_file_system_waits_for_a_node_that_has_mounted_it(site, is_restarted):
     mount_nfs(site, "w2")
-    site.create(DIRECTORY)
+    site.create(DIRECTORY, UpdateConfig={"Order": "start-first"})
     assert site.list_hosts() == [site.cluster["w2"]]
     site.cut_power(site.write(DIRECTORY))
     if is_restarted:

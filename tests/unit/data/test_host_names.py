@@ -136,7 +136,7 @@ def test_present_name_survives_an_upgrade_of_the_agents_and_a_removal(source):
 
 def test_name_follows_a_slot_to_another_node():
     swarm = Swarm(nodes=("n1", "n2"))
-    names = swarm.deploy(mounts=[with_options(NFS)])
+    names = swarm.deploy(mounts=[with_options(NFS)], labels={"swarm-agent.volume-affinity": "prefer"})
     for change in ({"availability": "drain"}, {"state": NodeState.DOWN}):
         (task,) = swarm.running(swarm.find("mq").id)
         swarm.set_node(task.node_id, **change)

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.node_removal import list_removal
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.databases.directories import list_opened
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition
@@ -23,6 +24,7 @@ from swarm_agent.core.objects.spec.specs import (
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import Group
 from swarm_agent.data.operations import server_admission
+from swarm_agent.data.placement import single_writer
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
@@ -207,16 +209,49 @@ def test_waiting_server_does_not_take_the_data_while_its_owner_has_no_replica():
     for replicas in (0, 1):
         cluster.update(live, database(replicas, name="live"))
         cluster.advance(60)
+        cluster.update(trial, database(name="trial", image=f"postgres:17.{replicas}"))
+        cluster.advance(60)
         assert (len(cluster.running(live)), cluster.running(trial)) == (replicas, [])
 
 
-def test_returning_server_names_the_one_that_has_taken_its_data():
-    cluster, old = start(database(name="old"))
+@pytest.mark.parametrize(
+    "more",
+    [{}, {"labels": {"swarm-agent.volume-affinity": "prefer"}}, {"mode": ServiceMode(global_=Empty())}],
+    ids=["plain", "prefer", "global"],
+)
+@pytest.mark.parametrize("mount", [VOLUME, PATH])
+def test_service_without_a_replica_owns_its_directory_until_it_is_removed(mount, more):
+    cluster, old = start(database(1, mount, name="old"), nodes=1)
+    cluster.update(old, database(0, mount, name="old"))
+    cluster.advance(10)
+    new = cluster.create(database(1, mount, name="new", **more))
+    cluster.advance(60)
+    assert not cluster.running(new)
+    assert more or "belongs to old.1" in get_reason(cluster, new)
+    cluster.remove(old)
+    cluster.advance(60)
+    assert cluster.running(new)
+
+
+def test_owner_releases_its_directory_by_mounting_another():
+    cluster, old = start(database(name="old"), nodes=1)
     cluster.update(old, database(0, name="old"))
     cluster.advance(10)
     new = cluster.create(database(name="new"))
     cluster.advance(10)
-    cluster.update(old, database(name="old"))
+    for labels in ({}, {"swarm-agent.leave-data": "data"}):
+        cluster.update(old, database(0, replace(VOLUME, source="other"), name="old", labels=labels))
+        cluster.advance(60)
+        assert bool(cluster.running(new)) == bool(labels)
+
+
+def test_returning_server_names_the_one_that_has_taken_its_data():
+    cluster, old = start(database(name="old"))
+    cluster.remove(old)
+    cluster.advance(10)
+    new = cluster.create(database(name="new"))
+    cluster.advance(10)
+    old = cluster.create(database(name="old"))
     cluster.advance(10)
     assert cluster.running(new)
     assert "is in use by new.1" in get_reason(cluster, old)
@@ -312,6 +347,13 @@ def test_our_clients_refuse_a_replica_that_cannot_start(deployed, spec, refusal)
     assert bool(found) == bool(refusal)
 
 
+def test_our_clients_refuse_a_server_on_the_data_of_a_service_without_replicas():
+    cluster, db = start(database())
+    cluster.update(db, database(0))
+    cluster.advance(10)
+    assert "service db already has" in declare(cluster, database(name="copy"))
+
+
 @pytest.mark.parametrize(
     ("replicas", "has_run", "is_split"), [(1, True, False), (2, True, True), (2, False, False)]
 )
@@ -357,3 +399,91 @@ MEILISEARCH = {"image": "getmeili/meilisearch:v1", "mounts": (replace(VOLUME, ta
 def test_server_without_a_lock_gets_its_folder_alone(container, running):
     cluster, _ = start(a_spec(2, name="db", container_spec=ContainerSpec(**container)), nodes=1)
     assert len(list_nodes(cluster)) == running
+
+
+def application(replicas=1, mount=None, **more):
+    return database(replicas, replace(mount or on_nfs(), target="/files"), image="example/app:1", **more)
+
+
+def lose_node(cluster):
+    for node in list(cluster.store.nodes.all()):
+        cluster.write(replace(node, description=replace(node.description, network_mounts={"/srv": True})))
+    node = list_nodes(cluster)[0]
+    status = replace(cluster.node(node).status, state=NodeState.DOWN, since=cluster.now)
+    cluster.write(replace(cluster.node(node), status=status))
+    return node
+
+
+PREFERS = {"swarm-agent.volume-affinity": "prefer"}
+
+
+@pytest.mark.parametrize("mount", [on_nfs(), PATH])
+@pytest.mark.parametrize("way_on", ["node rm", "label", "replicas"])
+def test_single_replica_of_any_program_waits_for_its_task_on_a_lost_node(mount, way_on):
+    cluster, app = start(application(1, mount))
+    node = lose_node(cluster)
+    cluster.advance(2 * 24 * 3600)
+    assert list_nodes(cluster) == [node]
+    assert f"docker node rm {node}. If two tasks" in get_reason(cluster, app)
+    assert single_writer.list_awaited(cluster.store, cluster.service(app)) == [mount.source]
+    if way_on == "label":
+        cluster.update(app, application(1, mount, labels=PREFERS))
+    elif way_on == "replicas":
+        cluster.update(app, application(2, mount))
+    else:
+        writes = list_removal(cluster.store, cluster.node(node), cluster.now, CONTROL)
+        assert cluster.commit((Group(node, tuple(writes)),)) == (True,)
+    cluster.advance(60)
+    assert [one.node_id != node for one in cluster.running(app) if one.slot == 1] == [True]
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        application(2),
+        application(labels=PREFERS),
+        application(update=UpdateConfig(order="start-first")),
+        application(mount=replace(on_nfs(), read_only=True)),
+    ],
+    ids=["replicas", "prefer", "start-first", "read-only"],
+)
+def test_service_that_can_share_its_files_leaves_a_lost_node(spec):
+    cluster, app = start(spec)
+    node = lose_node(cluster)
+    cluster.advance(60)
+    assert [one.node_id != node for one in cluster.running(app)] == [True] * spec.mode.replicated.replicas
+    assert not single_writer.list_awaited(cluster.store, cluster.service(app))
+
+
+@pytest.mark.parametrize("change", ["update", "recreate", "scale"])
+def test_single_replica_never_overlaps_with_a_task_that_stops_slowly(change):
+    cluster, app = start(application())
+    (first,), cluster.stop_s = cluster.running(app), 200
+    if change == "recreate":
+        cluster.remove(app)
+        app = cluster.create(application())
+    else:
+        for spec in [application(0), application()] if change == "scale" else [application(env=("A=1",))]:
+            cluster.update(app, spec)
+            cluster.advance(1)
+    for _ in range(25):
+        cluster.advance(10)
+        assert len(list_nodes(cluster)) <= 1
+    assert [one.id != first.id for one in cluster.running(app)] == [True]
+
+
+def test_other_service_shares_the_storage_of_a_single_replica():
+    cluster, *_ = start(application(), application(name="worker"))
+    assert len(list_nodes(cluster)) == 2
+
+
+def test_single_replica_leaves_a_lost_node_until_the_upgrade_is_complete():
+    cluster = ModelCluster(level=features.PREVIOUS)
+    for name in ("n1", "n2"):
+        cluster.add_node(name)
+    app = cluster.create(application())
+    cluster.advance(10)
+    node = lose_node(cluster)
+    cluster.advance(60)
+    assert [one.node_id != node for one in cluster.running(app)] == [True]
+    assert single_writer.list_awaited(cluster.store, cluster.service(app)) == ["data"]

@@ -132,7 +132,7 @@ class PlacementController(Controller):
         old, new = change.old, change.new
         if old is None or new is None:
             return self._if_it_helps(OTHERS_CHANGED)
-        if old.revision_id != new.revision_id or old.spec.labels != new.spec.labels:
+        if old.revision_id != new.revision_id or old.spec != new.spec:
             own = self.store.tasks.by("service", new.id)
             self._waiting.update({task.id: None for task in own if not task.node_id})
         return self._if_it_helps(OTHERS_CHANGED) if old.endpoint != new.endpoint else ()

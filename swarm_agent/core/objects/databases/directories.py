@@ -14,6 +14,9 @@ import re
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from swarm_agent.core.objects import data_mounts, kept_volumes
 from swarm_agent.core.objects.databases import catalogue, servers
 from swarm_agent.core.objects.gotemplate import TemplateError
 from swarm_agent.core.objects.spec import defaults, templates
@@ -55,6 +58,20 @@ def list_opened(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
     return {ServerDirectory(program, locate_storage(one, _find_folder(container, one))): one for one in usual}
 
 
+def list_possible(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
+    """Like ``list_opened``, for a container with its kept volumes.
+
+    A stated volume counts even if the default directory is in a kept one, because the image may have another.
+    """
+    stated = tuple(one for one in container.mounts or () if not kept_volumes.is_added(one))
+    found = list_opened(container)
+    return (
+        found
+        if len(stated) == len(container.mounts or ())
+        else found | list_opened(replace(container, mounts=stated))
+    )
+
+
 def _find_directory(server: servers.DatabaseServer, container: ContainerSpec) -> PurePosixPath | None:
     """Return the directory in the container. RabbitMQ's has its node's name, which differs unless stated."""
     product, settings = catalogue.PRODUCTS[server.product], servers.combine_settings(container, {})
@@ -80,13 +97,13 @@ def _find_folder(container: ContainerSpec, mount: Mount) -> str:
 
 
 def resolve_opened(template: TaskTemplate, task: Task, node: Node | None) -> dict[ServerDirectory, Mount]:
-    """Like ``list_opened``, with the templates expanded for a task on a node."""
+    """Like ``list_possible``, with the templates expanded for a task on a node."""
     container = defaults.container(template)
-    found = list_opened(container)
+    found = list_possible(container)
     if not any(TEMPLATED in one.place for one in found):
         return found
     try:
-        return list_opened(templates.expanded(container, templates.context(task, node or _ANY_NODE)))
+        return list_possible(templates.expanded(container, templates.context(task, node or _ANY_NODE)))
     except TemplateError:  # the node rejects the task with this error
         return {}
 
@@ -103,9 +120,20 @@ def is_server(service: Service) -> bool:
 
 
 def list_index_keys(revision: Revision) -> set[str]:
-    """Return the keys under which the store finds a revision. All templates share one."""
-    found = list_opened(defaults.container(revision.template))
-    return {TEMPLATED if TEMPLATED in one.place else one.place for one in found}
+    """Return the keys under which the store finds a revision."""
+    found = list_possible(defaults.container(data_mounts.complete_revision(None, revision)))
+    return {get_index_key(one.place) for one in found}
+
+
+def get_index_key(place: str) -> str:
+    """Return a directory's key. A service's kept volumes share one, and so do all other templates."""
+    if service := kept_volumes.find_service_name(place.partition("/")[0]):
+        return get_kept_key(service)
+    return TEMPLATED if TEMPLATED in place else place
+
+
+def get_kept_key(service: str) -> str:
+    return f"{service}_*"
 
 
 def _get_repository(container: ContainerSpec) -> str:

@@ -9,7 +9,10 @@ from typing import Final, NamedTuple
 
 from swarm_agent.core.objects.databases import catalogue, servers
 from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.core.objects.kept_volumes import complete_spec
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
+from swarm_agent.core.objects.stored.records import Service
 
 _DIRECTORIES: Final = catalogue.list_paths()
 
@@ -68,6 +71,15 @@ def list_server_data(spec: ContainerSpec, images: Mapping[str, ImageFacts] | Non
         one for one in written if is_database_path(one) or declared == [servers.normalize(one.target or "")]
     )
     return {ServerData(product, mount.source or "", servers.get_subpath(mount)) for mount in usual}
+
+
+def list_service_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
+    """Like ``list_server_data``, for stated and kept volumes. A job has none: it may prepare a server's."""
+    if defaults.is_job(service.spec):
+        return set()
+    specs = (service.spec, complete_spec(service)) if service.kept_paths else (service.spec,)
+    containers = (defaults.container(one.task_template) for one in specs)
+    return {data for one in containers if one.mounts for data in list_server_data(one, images)}
 
 
 def _list_written(spec: ContainerSpec) -> list[Mount]:

@@ -15,6 +15,7 @@ from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.agent.engine.images import read_local_facts
 from swarm_agent.core.agent.tasks.container import LABEL_TASK, container_name
 from swarm_agent.core.agent.tasks.runner import Runner
+from swarm_agent.core.objects.data_mounts import complete_revision
 from swarm_agent.core.objects.data_surveys import (
     MAX_REPORTED,
     DataQuery,
@@ -324,7 +325,10 @@ def _may_block(container: OutsideContainer, task: Task) -> bool:
 
 
 def _build_query(tasks: Iterable[tuple[Task, Revision]]) -> DataQuery:
-    mounts = (list_writable(task.service_name, task.service_labels, one.template) for task, one in tasks)
+    mounts = (
+        list_writable(task.service_name, task.service_labels, complete_revision(None, one), task.slot)
+        for task, one in tasks
+    )
     return DataQuery(mounts=tuple(dict.fromkeys(itertools.chain.from_iterable(mounts))))
 
 

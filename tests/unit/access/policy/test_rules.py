@@ -10,11 +10,20 @@ from swarm_agent.access.policy import field_rules
 from swarm_agent.access.policy.admission import list_violations
 from swarm_agent.access.policy.walk import Scope, walk
 from swarm_agent.core.objects.base import Spec
+from swarm_agent.core.objects.kept_volumes import build_name
 from swarm_agent.core.objects.labels.label_types import LabelRefusal, LabelRule
 from swarm_agent.core.objects.labels.options import SERVICE_LABELS, SOCKET_LABEL, find_label
 from swarm_agent.core.objects.spec import specs
 from swarm_agent.core.objects.spec.normalise import normalise
-from swarm_agent.core.objects.stored.records import Network, Node, NodeDescription, Secret, VolumeDetails
+from swarm_agent.core.objects.stored.records import (
+    Network,
+    Node,
+    NodeDescription,
+    Secret,
+    Service,
+    VolumeDetails,
+)
+from tests.lib.specs import a_spec
 from tests.unit.access.policy.swarm import OWN, POLICY, build_service, build_store, check, put
 
 # Every field that holds one of these is refused as a whole.
@@ -237,6 +246,17 @@ def test_constraints_and_limits_are_required():
     assert "SwapBytes" in check(store, template=template)[0]
 
 
+@pytest.mark.parametrize("slot", ["1", "{{.Task.Slot}}"])
+def test_kept_volume_of_an_earlier_service_with_the_stacks_name_is_refused(slot):
+    store, source = build_store(), build_name("shop", "/data").replace("{{.Task.Slot}}", slot)
+    assert check(store, **volume(source)) == []
+    put(
+        store, Service(id="admin", spec=a_spec(1, name="shop"), image_paths=("/data",), kept_paths=("/data",))
+    )
+    assert "belongs to a service outside the stack" in check(store, **volume(source))[0]
+    assert check(store, **volume("shop_data")) == []
+
+
 @pytest.mark.parametrize("source", ["shop_root-2", "shop_root-{{.Task.Slot}}"])
 def test_existing_volume_with_driver_options_is_refused(source):
     details = {"shop_root-2": VolumeDetails(digest="1234")}
@@ -279,6 +299,7 @@ def test_secret_driver_is_refused():
     "parts",
     [
         {"Name": "SHOP_admin"},
+        {"Name": "shop"},
         volume("shop_data"),
         {"container": {"Configs": [{"ConfigID": "shop-config", "ConfigName": "shop_conf"}]}},
         {"container": {"Secrets": [{"SecretID": "shop-secret", "SecretName": "shop_key"}]}},

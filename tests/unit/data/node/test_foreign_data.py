@@ -145,7 +145,9 @@ def may_start(checker, folder):
     )
     spec = ContainerSpec(image="postgres:15", mounts=(Mount(type="bind", source=str(folder), target="/d"),))
     try:
-        asyncio.run(checker.check_start(task, SimpleNamespace(template=TaskTemplate(container_spec=spec))))
+        asyncio.run(
+            checker.check_start(task, SimpleNamespace(template=TaskTemplate(container_spec=spec), data=()))
+        )
     except Unavailable:
         return False
     return True

@@ -772,6 +772,14 @@ CODES: Final[dict[str, Code]] = {
         "first make a dump with the database's own tool. Then give one server its own volume, and check the "
         "data",
     ),
+    "VOLUMES_UNMOUNTED": Code(
+        INFO,
+        "Volumes remain that no service mounts any more",
+        "they use disk space until you delete them, and may have the only copy of their data",
+        "list them with swarmctl volume ls --unmounted, and delete those that you no longer need with "
+        "swarmctl volume rm",
+        examined=True,
+    ),
     "VOLUME_OPTIONS_DIFFER": Code(
         WARNING,
         "An existing volume ignores the service's driver or options",

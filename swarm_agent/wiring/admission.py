@@ -11,7 +11,7 @@ from swarm_agent.core.objects.stored.records import Config, Content, Node, Servi
 from swarm_agent.data.api.shared_data import SharedDataCheck
 from swarm_agent.data.backups.control import backups, state_backups
 from swarm_agent.data.failover import standby_needs
-from swarm_agent.data.findings import volumes
+from swarm_agent.data.findings import unmounted_volumes, volumes
 from swarm_agent.data.operations import admission as volume_admission
 from swarm_agent.data.operations import server_admission
 from swarm_agent.data.placement.predecessors import record_predecessors
@@ -65,6 +65,7 @@ ADMISSION = Admission(
         Rule(changes.AcceptedService, standbys.list_service_warnings),
         Rule(changes.AcceptedService, releases.list_service_warnings),
         Rule(changes.AcceptedRollback, update_forecast.list_obstacles),
+        Rule(changes.AcceptedRemoval, unmounted_volumes.list_removal_warnings),
         Rule(Content, http_admission.list_version_warnings),
     ),
 )

@@ -9,7 +9,7 @@ from swarm_agent.data.departures import finality
 from swarm_agent.data.leader.assignments import add_volumes
 from swarm_agent.data.leader.lease_horizon import LeaseHorizon
 from swarm_agent.data.leader.path_tracker import PathTracker
-from swarm_agent.data.leader.volume_expiry import ExpiryDispatcher
+from swarm_agent.data.leader.removed_services import RemovalDispatcher
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher
 from swarm_agent.https.control.proxy_part import ProxyPart, is_proxy_host
 from swarm_agent.https.control.ready_checks import add_ready_check
@@ -28,7 +28,7 @@ DISPATCHER = DispatcherExtensions(
     session_parts=(
         VolumeDispatcher,
         lambda store, propose, sessions, _now: PathTracker(store, propose, sessions),
-        lambda store, _propose, sessions, _now: ExpiryDispatcher(store, sessions),
+        lambda store, _propose, sessions, _now: RemovalDispatcher(store, sessions),
     ),
     lease_limits=(LeaseHorizon,),
 )

@@ -14,9 +14,9 @@ import uvloop
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.spec.specs import TaskTemplate
-from swarm_agent.core.rpc.messages import VolumeExpiry
+from swarm_agent.core.rpc.messages import RemovedServices
 from swarm_agent.core.system.state_writer import StateWriter
-from swarm_agent.data.node.kept import expiry
+from swarm_agent.data.node.kept.image_files import StartingMount
 from swarm_agent.data.node.kept.keeper import VolumeKeeper
 from swarm_agent.data.node.kept.ledger import Ledger
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
@@ -52,7 +52,7 @@ class Slot:
 
     def __init__(self, host, state_dir):
         self.host, self.state_dir, self.service = host, state_dir, f"s{uuid.uuid4().hex[:8]}"
-        self.order = VolumeExpiry()
+        self.order = RemovedServices()
 
     def call(self, step):
         async def run():
@@ -75,12 +75,19 @@ class Slot:
         mount = f"src={kept['/v'].source},dst=/v,volume-label={kept_volumes.ANONYMOUS_LABEL}=/v"
 
         async def prepare(keeper):
-            await keeper.prepare(task, donor, kept)
-            self.host.docker(
-                "create", "--net=none", "--name", task.name, "--mount", mount, image, "sleep", "99"
+            await keeper.prepare(task, donor, kept, image)
+            options = (
+                "--name",
+                task.name,
+                "--mount",
+                mount,
+                "-l",
+                f"com.docker.swarm.service.id={self.service}",
             )
-            await keeper.record_files(task, image)
-            await keeper.refresh_files(task, [kept["/v"].source], image)
+            self.host.docker("create", "--net=none", *options, image, "sleep", "99")
+            starting = StartingMount(task, kept["/v"].source, image, ())
+            await keeper.complete(starting.name)
+            self.hidden = await keeper.follow_image(starting)
 
         self.call(prepare)
         self.host.docker("start", task.name)
@@ -89,8 +96,8 @@ class Slot:
     def run(self, container, script):
         return self.host.docker("exec", container, "sh", "-c", script).strip()
 
-    def tidy(self, elapsed_s=0.0):
-        self.call(lambda keeper: keeper.tidy(dict.fromkeys(self.order.expiring, elapsed_s)))
+    def tidy(self):
+        self.call(lambda keeper: keeper.tidy())
         return sorted(self.host.docker("volume", "ls", "-q", "-f", f"name={self.service}").split())
 
 
@@ -101,13 +108,14 @@ def slot(host, tmp_path):
 
 def test_new_image_replaces_the_files_until_a_task_changes_them(host, slot):
     first = slot.start(1)
+    slot.run(first, "busybox chown -R 33:33 /v; busybox touch /v/page")
     second = slot.start(2)
     assert (slot.run(first, "cat /v/page"), slot.run(second, "cat /v/page")) == ("1", "2")
     assert len(slot.tidy()) == 2
     host.docker("kill", first)
     assert len(slot.tidy()) == 1
     slot.run(second, "printf x >/v/page")
-    assert slot.run(slot.start(3), "cat /v/page") == "x"
+    assert (slot.run(slot.start(3), "cat /v/page"), slot.hidden) == ("x", ["page"])
 
 
 def test_what_the_old_task_writes_during_the_overlap_is_never_deleted(host, slot):
@@ -136,7 +144,7 @@ def test_files_in_a_container_from_before_the_upgrade_are_inherited(host, slot, 
 
     async def note(keeper):
         keeper.note_donor(old, kept_volumes.build_task_mounts(old, TaskTemplate(), ["/v"])["/v"], id_, "")
-        await keeper.tidy({})
+        await keeper.tidy()
 
     slot.call(note)
     host.docker("kill", id_)
@@ -149,7 +157,7 @@ def test_files_in_a_container_from_before_the_upgrade_are_inherited(host, slot, 
     assert (len(slot.tidy()), host.docker("images", "-q", "swarm-agent-copy")) == (1, "")
 
 
-def test_inherited_data_is_set_aside_and_expires_only_while_nothing_mounts_it(host, slot):
+def test_inherited_data_is_set_aside_once_nothing_mounts_it(host, slot):
     label = f"com.docker.swarm.service.id={slot.service}"
     host.docker(
         "run", "-d", "--net=none", "--name", slot.service, "-l", label, "swarm-test-pages:1", "sleep", "99"
@@ -158,19 +166,13 @@ def test_inherited_data_is_set_aside_and_expires_only_while_nothing_mounts_it(ho
     task = slot.start(2, donor=slot.service)
     host.docker("rm", "-fv", slot.service)
     assert slot.run(task, "cat /v/row") == "row"
-    slot.order = VolumeExpiry(removed_services=(slot.service,))
+    slot.order = RemovedServices(removed_services=(slot.service,))
     (name,) = slot.tidy()
     host.docker("rm", "-fv", task)
     (aside,) = slot.tidy()
     assert aside == f"{name}-removed-{slot.service}"
-    slot.order = VolumeExpiry(expiring=(aside,))
-    reader = host.docker(
-        "run", "-d", "--net=none", "-v", f"{aside}:/v", "swarm-test-pages:1", "sleep", "99"
-    ).strip()
-    assert (slot.run(reader, "cat /v/row"), slot.tidy(expiry.KEEP_S)) == ("row", [aside])
-    host.docker("rm", "-f", reader)
-    assert slot.tidy(expiry.KEEP_S - 1) == [aside]
-    assert slot.tidy(1) == []
+    reader = ("run", "--net=none", "-v", f"{aside}:/v", "swarm-test-pages:1", "cat", "/v/row")
+    assert host.docker(*reader) == "row\n"
 
 
 def test_running_task_keeps_its_empty_volume_while_the_next_is_created(host):

@@ -66,6 +66,8 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
     size: int = 1 << 20
     config: dict[str, Any] = {}
     """As the image's configuration has it, such as ``Volumes`` and ``Env``."""
+    files: dict[str, dict[str, str]] = {}
+    """By the path of a volume, the files with which the engine fills it."""
 
 
 class EngineFaults(msgspec.Struct, kw_only=True):
@@ -177,6 +179,8 @@ class FakeEngine:
         self.containers: dict[str, Container] = {}  # by name
         self.records = FakeRecords()  # the agent's, which last until the host reboots
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
+        self.fill = lambda _folder, _files: None  # copies an image's files into an empty volume
+        self.discard = lambda _folder: None  # deletes the files of a deleted volume
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
         self.plugins: list[dict[str, Any]] = []  # managed ones, as the engine lists them
         self.permits: set[str] = set()  # the devices below /permits that exist
@@ -438,7 +442,7 @@ class FakeEngine:
         return self.volumes[name]
 
     def _drop_volume(self, name: str) -> None:
-        del self.volumes[name]
+        self.discard(Path(self.volumes.pop(name).get("Mountpoint", name)))
         self._tell("volume", "destroy", name, {"driver": "local"})
 
     def _list(self, query: Mapping[str, str]) -> Answer:
@@ -488,6 +492,8 @@ class FakeEngine:
                 container.volumes[source] = not mount.get("Source")
                 given = mount.get("VolumeOptions", {})
                 self._make_volume(source, given.get("DriverConfig", {}).get("Options"), given.get("Labels"))
+                if not given.get("NoCopy") and (files := program.files.get(mount["Target"])):
+                    self.fill(Path(self.volumes[source]["Mountpoint"]), files)
                 container.mounts.append({**mount, "Source": source})
             else:
                 container.mounts.append(mount)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 from swarm_agent.core.agent.tasks.tmpfs_files import File, FilesError
-from swarm_agent.core.objects.volumes import EMPTY_DIGEST
+from swarm_agent.data.node.folder_content import Tree, TreeEntry
 
 
 class FakeFiles:
@@ -29,14 +29,32 @@ class FakeFiles:
         self.held[task_id] = {file.name: file for file in files}
         return tuple(f"/fake/{task_id}/{file.name}" for file in files)
 
-    async def digest(self, path, limit=0) -> str:
-        inside = sorted(
-            (str(one), repr(data)) for one, data in self.folders.items() if one.is_relative_to(path)
-        )
-        inside += [(path.name, repr(row)) for one in (path, path.parent) for row in self.read_rows(one.name)]
-        if self.seeded.get(path):
-            return ""
-        return hashlib.sha256(repr(inside).encode()).hexdigest()[:24] if inside else EMPTY_DIGEST
+    def _read(self, folder) -> Tree:
+        """A dict in ``folders`` has files by name. Any other value is one file."""
+        inside = {one: data for one, data in self.folders.items() if one.is_relative_to(folder)}
+        files = dict(inside.pop(folder)) if isinstance(inside.get(folder), dict) else {}
+        files |= {f"written in {one.relative_to(folder)}": data for one, data in inside.items()}
+        rows = [row for one in (folder, folder.parent) for row in self.read_rows(one.name)]
+        files |= {name: data for name, data in (("rows", rows), ("seeded", self.seeded.get(folder))) if data}
+        return {
+            name: TreeEntry(1, hashlib.sha256(repr(data).encode()).hexdigest())
+            for name, data in files.items()
+        }
+
+    async def is_empty(self, folder) -> bool:
+        return not self._read(folder)
+
+    async def read_tree(self, folder, mount_points, limit=None) -> Tree:
+        return self._read(folder)
+
+    async def list_lacking(self, folder, tree) -> list[str]:
+        own = self._read(folder)
+        return sorted(name for name, one in tree.items() if own.get(name) != one)
+
+    def fill(self, folder, files) -> None:
+        """Copy an image's files into a volume, as an engine does if that is empty."""
+        if files and not self._read(folder):
+            self.folders[folder] = dict(files)
 
     async def is_folder(self, path) -> bool:
         return True
@@ -59,7 +77,7 @@ class FakeFiles:
         taken = {to: self.folders.pop(at) for at, to in ((one, other), (other, one)) if at in self.folders}
         self.folders.update(taken)
 
-    async def undo_exchange(self, one) -> None:
+    async def repair_exchange(self, one, other) -> None:
         pass
 
     async def seed(self, folder, seed) -> None:

@@ -109,6 +109,8 @@ class SimHost:
         self.engine.now = self.now
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
+        self.engine.fill = self.files.fill
+        self.engine.discard = lambda folder: self.files.folders.pop(folder, None)
         self.files.read_rows = lambda name: self.engine.volumes.get(name, {}).get("Rows", ())
         self.paths = set()  # that exist
         self.firewall = None  # its active ufw or firewalld

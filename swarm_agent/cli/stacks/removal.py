@@ -79,5 +79,6 @@ def _remove_stack(path: str, arguments: argparse.Namespace) -> None:
     answer = call(path, "DELETE", to_stack_path(arguments.stack, force=arguments.force))
     for line in answer["Removed"]:
         print(f"{line} removed", flush=True)
-    for warning in answer["Warnings"]:
+    left = () if arguments.volumes else answer.get("VolumeWarnings", ())
+    for warning in (*answer["Warnings"], *left):
         print(f"warning: {warning}", file=sys.stderr)

@@ -13,7 +13,7 @@ from swarm_agent.cli.backups import print_status
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes import backup_files, backups, groups, replacement
-from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
+from swarm_agent.cli.volumes.operations import add_operation_arguments, add_operation_options, run_operation
 from swarm_agent.core.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
@@ -23,14 +23,14 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
     """List every copy of each named volume."""
     query = {"size": "1"} | ({"node": arguments.node} if arguments.node else {})
     volumes = call(path, "GET", f"{_TARGET}?{urlencode(query)}")
+    if arguments.unmounted:
+        volumes = [volume for volume in volumes if volume.get("Unmounted")]
     if arguments.json:
         print(json.dumps(volumes, indent=2))
         return
     kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v["Kept"]}
     rows = (row for volume in volumes for row in _list_rows(volume, kept))
     print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "VERIFIED", "DETAILS"), rows)
-    if any("Expiry" in copy for volume in volumes for copy in volume["Copies"]):
-        print("To keep a volume that is set aside, mount it by its name in a service.")
     print_status(path)
     for volume in volumes:
         for warning in volume["Warnings"]:
@@ -50,9 +50,9 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
         details = (
             (last_backup, verified, activity) if copy["NodeID"] == volume["OwnerID"] else ("-", "-", reason)
         )
-        if expiry := copy.get("Expiry"):
-            state = "set aside"
-            details = ("-", "-", f"{expiry['Path']} of {expiry['Service']}, expires {expiry['At'][:16]}Z")
+        if (origin := copy.get("Origin")) and not details[2]:
+            state = "set aside" if origin["SetAside"] else state
+            details = (*details[:2], f"was {origin['Path']} of {origin['Service']}")
         yield (
             name,
             copy["Node"],
@@ -62,7 +62,8 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
             *details,
         )
     nodes = {copy["NodeID"] for copy in volume["Copies"]}
-    missing = [(c["Node"], c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes]
+    lost = (claim for claim in volume["Claims"] if claim["NodeID"] not in nodes)
+    missing = [(claim["Node"], "-" if claim.get("Former") else claim["Service"]) for claim in lost]
     if not missing and volume["OwnerID"] and volume["OwnerID"] not in nodes:
         missing = [(volume["Owner"], "-")]
     absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
@@ -152,7 +153,11 @@ def prune(path: str, arguments: argparse.Namespace) -> None:
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:
-    run_operation(path, arguments, "remove", {"Force": arguments.force})
+    body, names = {"Force": arguments.force, "From": arguments.source}, list(dict.fromkeys(arguments.volumes))
+    for name in names if names[1:] else ():  # a refusal must come before the first deletion
+        call(path, "POST", f"{_TARGET}/{quote(name, safe='')}/remove", {**body, "DryRun": True})
+    for name in names:
+        run_operation(path, argparse.Namespace(**vars(arguments), volume=name), "remove", body)
 
 
 def cancel(path: str, arguments: argparse.Namespace) -> None:
@@ -183,8 +188,10 @@ def _register_operations(verbs: Any) -> None:
     verb.add_argument(
         "--force", action="store_true", help="also delete copies with data that the owner lacks"
     )
-    verb = add_command(verbs, "rm", "delete an unused volume with its standbys and kept copies", remove)
-    add_operation_arguments(verb)
+    verb = add_command(verbs, "rm", "delete unused volumes with their standbys and kept copies", remove)
+    verb.add_argument("volumes", nargs="+", metavar="VOLUME", help="names of the volumes")
+    add_operation_options(verb)
+    verb.add_argument("--from", dest="source", metavar="NODE", help="which copy, if a volume has several")
     verb.add_argument("--force", action="store_true", help="confirm the deletion; backups are not deleted")
     verb = add_command(verbs, "cancel", "cancel the operation on a volume; its owner stays", cancel)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
@@ -198,6 +205,7 @@ def register(commands: Any) -> None:
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     verb = add_command(verbs, "ls", "list every copy of each named volume", list_)
     verb.add_argument("--node", metavar="NODE", help="only volumes that have a copy on this node")
+    verb.add_argument("--unmounted", action="store_true", help="only volumes that no service mounts any more")
     verb.add_argument("--json", action="store_true", help="print the response as JSON")
     verb = add_command(verbs, "inspect", "show the copies of a volume and the slots that use them", inspect)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")

@@ -191,5 +191,9 @@ def _format_progress(name: str, operation: dict[str, Any]) -> ProgressRow:
 
 def add_operation_arguments(verb: argparse.ArgumentParser) -> None:
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
+    add_operation_options(verb)
+
+
+def add_operation_options(verb: argparse.ArgumentParser) -> None:
     verb.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
     verb.add_argument("--dry-run", action="store_true", help="check the request, and change nothing")

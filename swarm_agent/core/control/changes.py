@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.objects.stored.records import Config, Node, Secret, Service
+from swarm_agent.core.store import View
 
 
 class ServiceTransition(NamedTuple):
@@ -33,6 +35,11 @@ class AcceptedService(NamedTuple):
     service: Service
     is_alone: bool = False  # a command for several services warns once about what they share
     may_forecast: bool = True  # a large change has no time to forecast each service
+
+
+class AcceptedRemoval(NamedTuple):
+    before: View  # it still has the services
+    services: Sequence[Service]
 
 
 class AcceptedRollback(NamedTuple):

@@ -8,12 +8,12 @@ from swarm_agent.core.rpc.messages import (
     DataWanted,
     ExaminationWanted,
     PathsWanted,
-    VolumeExpiry,
+    RemovedServices,
     VolumeSteps,
 )
 from swarm_agent.core.system.supervision import LoopFunction
 
-PartOrder = VolumeSteps | PathsWanted | DataWanted | VolumeExpiry
+PartOrder = VolumeSteps | PathsWanted | DataWanted | RemovedServices
 """The leader's messages that the core only passes on."""
 
 

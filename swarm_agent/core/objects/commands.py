@@ -99,7 +99,7 @@ class RollBackToRevision(Command, frozen=True):
 
 class RemoveService(Command, frozen=True):
     service: str
-    keeps_volumes: bool = False  # its anonymous ones are not set aside, and never expire
+    keeps_volumes: bool = False  # its anonymous ones are not set aside
 
 
 class SetRegistryAuth(Command, frozen=True):

@@ -319,11 +319,10 @@ class DataWanted(msgspec.Struct, frozen=True, tag="data"):
     query: DataQuery
 
 
-class VolumeExpiry(msgspec.Struct, frozen=True, tag="expiry"):
-    """Ids of the services whose anonymous volumes are set aside, and names of the volumes that expire (level 15)."""
+class RemovedServices(msgspec.Struct, frozen=True, tag="expiry"):
+    """Ids of the services whose anonymous volumes the node sets aside."""
 
     removed_services: tuple[str, ...] = ()
-    expiring: tuple[str, ...] = ()
 
 
 Down = (
@@ -344,7 +343,7 @@ Down = (
     | Probe
     | PathsWanted
     | DataWanted
-    | VolumeExpiry
+    | RemovedServices
 )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 
 import msgspec
@@ -40,12 +39,12 @@ from swarm_agent.data.kinds.prune import plan_prune
 from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.kinds.verify import plan_verification
+from swarm_agent.data.leader.volume_sizes import measure_volumes
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import stack_data
 from swarm_agent.data.operations.cancellation import plan_cancellation
 
-MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
 _SEE_LIST = "see swarmctl volume ls"
 
@@ -199,16 +198,7 @@ async def query(backend: Reader, command: QueryVolumes) -> Response:
 async def _measure(backend: Reader, wanted: set[str]) -> dict[str, dict[str, int]]:
     """Return the sizes of the ``wanted`` volumes, or else of all, by node id and name."""
     dispatcher = get_unscoped(backend).leader_parts.get(VolumeDispatcher)
-    sizes: dict[str, dict[str, int]] = {}
-
-    async def measure(node: Node) -> None:
-        names = tuple(name for name in node.description.volumes if not wanted or name in wanted)
-        if names and managed.is_ready(node):
-            step = VolumeStep(id=backend.new_id(), action="measure", names=names)
-            sizes[node.id] = (await dispatcher.query(node.id, step, MEASURE_TIMEOUT_S)).sizes
-
-    await asyncio.gather(*map(measure, backend.store.nodes.all()))
-    return sizes
+    return await measure_volumes(backend.store, dispatcher, backend.new_id, wanted or None)
 
 
 async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:

@@ -13,7 +13,7 @@ from swarm_agent.core.api.answers import ApiAnswer, Maybe
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.control.tasks import get_mounts
+from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.objects.backup_credentials import locate_repository
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.json_types import Json
@@ -43,7 +43,7 @@ from swarm_agent.data.findings import volume_data
 from swarm_agent.data.findings.managed_volumes import is_broken
 from swarm_agent.data.host_names.slots import has_own_name
 from swarm_agent.data.kinds import verify
-from swarm_agent.data.map import claims, data_map, managed, other_copies
+from swarm_agent.data.map import claims, data_map, managed, other_copies, unmounted
 from swarm_agent.data.operations import advice
 
 CopyState = Literal["current", "previous", "unused", "shared"]
@@ -75,18 +75,18 @@ class StackMovedView(ApiAnswer, frozen=True, kw_only=True):
     left: list[str]
 
 
-class VolumeExpiryView(ApiAnswer, frozen=True, kw_only=True):
-    """``Service`` had the volume at ``Path``. ``At`` moves on while the node is off, or uses the volume."""
+class VolumeOriginView(ApiAnswer, frozen=True, kw_only=True):
+    """``Service`` had the volume at ``Path``. ``SetAside``: it was renamed, so no replica finds it again."""
 
     service: str
     path: str
-    at: str
+    set_aside: bool
 
 
 class VolumeCopyView(ApiAnswer, frozen=True, kw_only=True):
-    """A volume on one node. ``Services`` use it, used it last, or left it behind.
+    """A volume on one node. It is ``current`` if a replica mounts it, even one that is stopped.
 
-    ``Expiry``: it was an anonymous volume, and its node will delete it unless a service mounts it.
+    ``Services``: those that still have this volume. ``Origin``: of an anonymous volume that none has.
     """
 
     node_id: str = msgspec.field(name="NodeID")
@@ -94,13 +94,14 @@ class VolumeCopyView(ApiAnswer, frozen=True, kw_only=True):
     state: CopyState
     services: list[str]
     size: int | None
-    expiry: Maybe[VolumeExpiryView] = msgspec.UNSET
+    origin: Maybe[VolumeOriginView] = msgspec.UNSET
 
 
 class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     """The copy that a slot uses. ``Pending``: it was chosen, and no task has run on it yet.
 
     ``Awaited``: the slot's next task would wait for this copy.
+    ``Former``: the service is gone, or no longer has this volume.
     ``Anonymous``: a task from before the upgrade still has the data in an anonymous volume.
     """
 
@@ -113,6 +114,7 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     previous: list[str]
     awaited: bool
     anonymous: bool
+    former: Maybe[bool] = msgspec.UNSET
 
 
 class HostNameView(ApiAnswer, frozen=True, kw_only=True):
@@ -323,6 +325,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     (found after its start).
     ``NewerCopy``: only of a lost volume; null unless a reachable copy may be newer than its last backup.
     ``Switchover``: only of a volume that switches to a standby before its owner's maintenance.
+    ``Unmounted``: a service has had it, but none has it any more.
     ``Group``: the other volumes that are on the same node as a managed one, and move or fail over with it.
     """
 
@@ -351,6 +354,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     host_names: tuple[HostNameView, ...] = ()
     newer_copy: Maybe[NewerCopyView | None] = msgspec.UNSET
     switchover: Maybe[SwitchoverView] = msgspec.UNSET
+    unmounted: Maybe[bool] = msgspec.UNSET
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
@@ -461,6 +465,7 @@ def _add_record(
     store: Store, view: SwarmVolumeView, volume: ManagedVolume, live: LiveVolumes, now: int
 ) -> SwarmVolumeView:
     policy, backup = data_map.find_policy(store, volume.id), managed.find_backup(store, volume.id)
+    mounted_on = volume.owner if data_map.list_users(store, volume.id) else ""
     if reading := volume.verification:
         progress = live.progress.get(verify.make_step_id(reading))
         view = replace(view, verification=_show_operation(store, reading, progress))
@@ -473,7 +478,7 @@ def _add_record(
         )
     return replace(
         view,
-        copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],
+        copies=[replace(c, state="current") if c.node_id == mounted_on else c for c in view.copies],
         warnings=[*view.warnings, *(one.what for one in volume_data.find_in_volume(store, volume))],
         lookup=lookups.get_state(volume),
         group=tuple(sorted(data_map.list_group(store, volume.id)[1:])),
@@ -513,12 +518,25 @@ def show_migration(one: migrations.UndoneMigration) -> UndoneMigrationView:
     return UndoneMigrationView(service=one.service.spec.name or "", command=one.command, message=one.advice)
 
 
+def _is_present(view: View, claim: VolumeClaim) -> bool:
+    """Return whether the claim's service exists and has the volume, even if it only reads it by now."""
+    service = slot_volumes.find_service(view, claim)
+    if service is None:
+        return False
+    tasks = (
+        slot_volumes.sketch_task(service, claim.slot),
+        *filter(at_work, slot_volumes.list_tasks(view, claim)),
+    )
+    return any(claim.volume in get_mounts(view, task) for task in tasks)
+
+
 def show_claim(view: View, claim: VolumeClaim) -> VolumeClaimView:
     service = slot_volumes.find_service(view, claim) if slot_volumes.is_declared(view, claim) else None
     task = service and slot_volumes.sketch_task(service, claim.slot)
     mount = task and get_mounts(view, task).get(claim.volume)
     paths = slot_volumes.list_uninherited(service, slot_volumes.list_tasks(view, claim)) if service else ()
     return VolumeClaimView(
+        former=not _is_present(view, claim) or msgspec.UNSET,
         anonymous=bool(mount and mount.target in paths),
         awaited=bool(service and task and (claim.pending or claims.is_awaited(view, service, task, claim))),
         service=claim.service,
@@ -543,14 +561,16 @@ def _show_host_names(store: Store, volume: str) -> tuple[HostNameView, ...]:
 def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) -> list[SwarmVolumeView]:
     live = live or LiveVolumes()
     copies, undone = _list_copies(store, live), list(migrations.list_all_undone(store))
-    found = []
+    left, found = unmounted.list_all(store), []
     for name in sorted({*copies, *store.volumes.rows, *store.volume_claims.keys("volume")}):
         rows = sorted(store.volume_claims.by("volume", name), key=lambda c: (c.service, c.slot))
         warnings = [f"{c.service}.{c.slot}: {claims.format_warning([c])}" for c in rows if c.previous]
         shown = [show_claim(store, claim) for claim in rows]
         view = SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings)
         view = replace(view, undone_migrations=tuple(show_migration(m) for m in undone if m.volume == name))
-        view = replace(view, host_names=_show_host_names(store, name))
+        view = replace(
+            view, host_names=_show_host_names(store, name), unmounted=name in left or msgspec.UNSET
+        )
         volume = store.volumes.get(name)
         found.append(_add_record(store, view, volume, live, now or store.now) if volume else view)
     return found
@@ -558,30 +578,38 @@ def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) ->
 
 def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[VolumeCopyView]]:
     current = _list_running(store)
-    previous: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    services = defaultdict(set, {key: set(names) for key, names in current.items()})
+    claimed: set[tuple[str, str]] = set()
+    previous: set[tuple[str, str]] = set()
     for claim in store.volume_claims.all():
-        current[claim.volume, claim.current.node_id].add(claim.service)
-        for node in other_copies.list_left(store, claim):
-            previous[claim.volume, node.id].add(claim.service)
+        own = claim.volume, claim.current.node_id
+        left = {(claim.volume, node.id) for node in other_copies.list_left(store, claim)}
+        claimed.add(own)
+        previous |= left
+        if _is_present(store, claim):
+            for key in (own, *left):
+                services[key].add(claim.service)
+            if slot_volumes.is_active(store, claim):
+                current[own].add(claim.service)
     found: defaultdict[str, list[VolumeCopyView]] = defaultdict(list)
-    paths = _list_path_copies(store, [key for key, users in current.items() if users])
+    paths = _list_path_copies(store, [*claimed, *current])
     for node in sorted(store.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
-        expiries = {
-            one.name: VolumeExpiryView(service=one.service, path=one.path, at=time_text(one.expires_at))
+        origins = {
+            one.name: VolumeOriginView(service=one.service, path=one.path, set_aside=one.is_set_aside)
             for one in node.description.anonymous_volumes
-            if one.expires_at
+            if not services[one.name, node.id]
         }
         for name in {*node.description.volumes, *(node.description.volume_details or ()), *paths[node.id]}:
-            users, former = current[name, node.id], previous[name, node.id]
-            state: CopyState = "current" if users else "previous" if former else "unused"
+            key = name, node.id
+            state: CopyState = "current" if key in current else "previous" if key in previous else "unused"
             found[name].append(
                 VolumeCopyView(
                     node_id=node.id,
                     node=node.description.hostname,
                     state="shared" if is_shared(node, name) else state,
-                    services=sorted(users | former),
+                    services=sorted(services[key]),
                     size=live.sizes.get(node.id, {}).get(name),
-                    expiry=expiries.get(name, msgspec.UNSET),
+                    origin=origins.get(name, msgspec.UNSET),
                 )
             )
     return found
@@ -605,10 +633,11 @@ def _list_running(store: Store) -> defaultdict[tuple[str, str], set[str]]:
     revisions = (
         r for r in store.revisions.all() if uses_volumes(store.services.get(r.service_id), r.template)
     )
-    for service_id in {revision.service_id for revision in revisions}:
-        for task in store.tasks.by("service", service_id):
+    for service in filter(None, map(store.services.get, {revision.service_id for revision in revisions})):
+        wanted = get_mounts(store, slot_volumes.sketch_task(service, 0))
+        for task in store.tasks.by("service", service.id):
             for name in get_mounts(store, task) if task.ready or task.preset else ():
-                if not is_directory(name):
+                if (task.ready or name in wanted) and not is_directory(name):
                     found[name, task.node_id].add(task.service_name)
     return found
 

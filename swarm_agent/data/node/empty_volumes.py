@@ -16,7 +16,6 @@ from swarm_agent.core.node.extensions import NodePart
 from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.stored.records import NodeDescription
-from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 from swarm_agent.core.system import ticks
 from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
@@ -59,7 +58,7 @@ class NodeEmptyVolumes(NodePart):
         for name in [name for name in self._names if name not in self._used]:
             try:
                 folder = self._empty.get(name) or await self._locate(name)
-                if folder is not None and await self._folders.digest(folder, 1) == EMPTY_DIGEST:
+                if folder is not None and await self._folders.is_empty(folder):
                     empty[name] = folder
                 elif name in self._names:
                     self._used.add(name)

@@ -20,16 +20,13 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ConsumerKind.SERVICE_LOGS: (
         "the logs of service {name}",
         (
-            "docker service rm {name} deletes the service with its logs, and its anonymous volumes after "
-            "a week; set its logging option max-size before you deploy it again"
+            "docker service rm {name} deletes the service with its logs, but not its volumes; "
+            "set its logging option max-size before you deploy it again"
         ),
     ),
     ConsumerKind.SERVICE_FILES: (
         "files in the containers of service {name}",
-        (
-            "docker service rm {name} deletes the service with these files, and its anonymous volumes after "
-            "a week; it keeps named volumes"
-        ),
+        "docker service rm {name} deletes the service with these files, but not its volumes",
     ),
     ConsumerKind.CONTAINER_LOGS: (
         "the logs of container {name}",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 from collections.abc import Callable, Iterable
@@ -20,7 +21,11 @@ from swarm_agent.core.rpc.messages import Examined, Nothing
 from swarm_agent.core.store import StoreEntry, encode_entry
 from swarm_agent.core.system import slowness
 from swarm_agent.core.system.supervision import Supervisor
+from swarm_agent.data.findings.unmounted_volumes import find_unmounted
 from swarm_agent.data.leader.data_survey import DataSurveyor
+from swarm_agent.data.leader.volume_sizes import measure_volumes
+from swarm_agent.data.leader.volume_steps import VolumeDispatcher
+from swarm_agent.data.map import unmounted
 from swarm_agent.diagnostics.leader.doctor import Diagnosis, Doctor, evaluate_state
 from swarm_agent.diagnostics.leader.examiner import Examiner
 from swarm_agent.diagnostics.notifications.journals import LocalJournal, ReplicatedJournal
@@ -86,7 +91,18 @@ class Diagnostics(ManagerPart):
                 await self._replica.propose_entry(
                     encode_entry(StoreEntry(self._replica.now(), (), mark=request_id))
                 )
-        return await doctor.diagnose(self._examiner, request_id, port)
+        examining = doctor.diagnose(self._examiner, request_id, port)
+        if port is not None:
+            return await examining
+        diagnosis, left = await asyncio.gather(examining, self._find_unmounted())
+        return diagnosis._replace(findings=(*diagnosis.findings, *left))
+
+    async def _find_unmounted(self) -> list[Finding]:
+        """This is not among the leader's standing findings, because the nodes have to measure the volumes."""
+        term = self._replica.must_lead()
+        volumes, dispatcher = unmounted.list_all(term.store), term.parts.get(VolumeDispatcher)
+        sizes = await measure_volumes(term.store, dispatcher, self._manager.new_id, volumes)
+        return list(find_unmounted(volumes, sizes))
 
     async def query_findings(self) -> FindingSet:
         """The leader's findings or, if it cannot be asked in time, those that this manager's state shows."""

@@ -26,7 +26,7 @@ from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import migrations
-from swarm_agent.data.findings import volume_data, volumes
+from swarm_agent.data.findings import hidden_files, volume_data, volumes
 from swarm_agent.https.control import maintenance
 from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
 from swarm_agent.stacks.deployments.outcome import (
@@ -265,6 +265,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
         "Warnings": [
             *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
+            *hidden_files.list_warnings(store, service),
             *route_errors.list_warnings(store, service),
             *maintenance.list_warnings(store, service),
             *closed_ports.list_warnings(store, service),

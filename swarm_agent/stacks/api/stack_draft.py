@@ -15,7 +15,7 @@ from swarm_agent.core.api.leader.secret_writes import version_of
 from swarm_agent.core.api.leader.writes import check_policies, get_author
 from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.control import private_ports, slot_volumes
-from swarm_agent.core.control.changes import AcceptedService, DeclaredService
+from swarm_agent.core.control.changes import AcceptedRemoval, AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.left_data import bookkeeping
 from swarm_agent.core.control.orchestrator import dependencies
@@ -386,13 +386,9 @@ class StackDraft:
         store = self._backend.store
         previous = list(filter(None, (store.services.get(one.id) for one, _ in self.services)))
         self.warnings += standbys.list_ended(store, self.view, previous)
-        remaining = list(
-            map(kept_volumes.complete_spec, list_services(self.view, self._name) if self.removed else ())
+        self.warnings += self._backend.admission.list_warnings(
+            self.view, AcceptedRemoval(store, self.removed)
         )
-        for service in self.removed:
-            unmounted = kept_volumes.list_unmounted(kept_volumes.complete_spec(service), remaining).values()
-            found = list(map(kept_volumes.describe_unmounted, unmounted))
-            self.warnings += stack_warnings.name_service(service.spec, found)
 
     def _note(self, action: str, kind: str, name: str | None, **more: object) -> None:
         self.changes.append({"Action": action, "Kind": kind, "Name": name, **more})

@@ -325,5 +325,8 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):
+    """``VolumeWarnings`` name the volumes that no service mounts any more."""
+
     removed: list[str]
     warnings: list[str]
+    volume_warnings: Maybe[list[str]] = UNSET

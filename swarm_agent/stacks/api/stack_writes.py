@@ -10,6 +10,7 @@ from swarm_agent.core.api.leader import network_writes, retry_writes
 from swarm_agent.core.api.leader.attachment_writes import release_networks
 from swarm_agent.core.api.leader.secret_writes import removal
 from swarm_agent.core.api.leader.writes import run_surveys, set_result
+from swarm_agent.core.control.changes import AcceptedRemoval
 from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack
@@ -184,6 +185,9 @@ async def remove(backend: Leader, command: RemoveStack) -> Response:
         if stack is not None:
             writes.append(Delete("stack", stack.id, stack.version))
         removed = [f"{type(row).__name__.lower()} {row.spec.name}" for row in gone]
-        set_result(backend, response := json_response({"Removed": removed, "Warnings": kept}))
+        answer = {"Removed": removed, "Warnings": kept}
+        if left := backend.admission.list_warnings(view, AcceptedRemoval(store, services)):
+            answer["VolumeWarnings"] = left
+        set_result(backend, response := json_response(answer))
         if (await backend.propose((Group(f"stack/{name}", tuple(writes)),))).accepted[0]:
             return response

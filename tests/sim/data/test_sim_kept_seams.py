@@ -9,7 +9,7 @@ from tests.lib.sim_project import open_project
 from tests.sim.data import test_sim_kept_volumes as kept
 from tests.sim.data.test_sim_kept_volumes import IMAGES, NAME, Site, equip
 
-site, short_week = kept.site, kept.short_week
+site = kept.site
 EPHEMERAL = "swarm-agent.ephemeral-volumes"
 
 
@@ -26,13 +26,12 @@ def stopped_compose(tmp_path):
         yield site
 
 
-@pytest.mark.usefixtures("short_week")
 def test_data_of_a_compose_project_outlives_the_service(stopped_compose):
     site = stopped_compose
     site.create(template={}, Labels={"com.docker.stack.namespace": "shop"})
     assert site.read() == ["rows"]
     site.do(site.cluster.remove("shop_db"), seconds=80)
-    assert (site.list_filled(), site.list_expiring()) == ([NAME], [])
+    assert (site.list_filled(), site.list_set_aside()) == ([NAME], [])
 
 
 def test_interrupted_move_from_a_compose_project_is_repeated(stopped_compose, monkeypatch):

@@ -10,7 +10,6 @@ import pytest
 
 from swarm_agent.core.control import kept_paths
 from swarm_agent.core.objects import kept_volumes
-from swarm_agent.data.node.kept import expiry, part
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_project import open_project
@@ -70,9 +69,11 @@ class Site:
         volumes = ((h, one) for h in self.cluster.hosts.values() for one in h.engine.volumes.values())
         return [one["Name"] for host, one in volumes if Path(one["Mountpoint"]) in host.files.folders]
 
-    def list_expiring(self):
+    def list_set_aside(self):
         volumes = json.loads(self.project.succeed("volume ls --json").out)
-        return [one["Name"] for one in volumes if any("Expiry" in copy for copy in one["Copies"])]
+        return [
+            one["Name"] for one in volumes if any(c.get("Origin", {}).get("SetAside") for c in one["Copies"])
+        ]
 
 
 def equip(host):
@@ -83,12 +84,6 @@ def equip(host):
 def site(tmp_path):
     with open_project(tmp_path, 2, equip=equip) as project:
         yield Site(project)
-
-
-@pytest.fixture
-def short_week(monkeypatch):
-    monkeypatch.setattr(expiry, "KEEP_S", 60.0)
-    monkeypatch.setattr(part, "COUNT_S", 5.0)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +115,7 @@ def test_volume_stays_mounted_when_an_image_or_a_spec_omits_it(site):
     site.change(Mounts=[])
     assert site.read() == ["rows"]
     site.do(site.cluster.remove("shop_db"))
-    assert (site.list_filled(), site.list_expiring()) == ([NAME], [])  # a spec has created it
+    assert (site.list_filled(), site.list_set_aside()) == ([NAME], [])  # a spec has created it
 
 
 @pytest.mark.parametrize(
@@ -134,36 +129,30 @@ def test_volume_that_is_meant_to_end_gets_no_name(site, more):
     assert site.cluster.service("shop_db").kept_paths == ()
 
 
-@pytest.mark.usefixtures("short_week")
-def test_removed_service_leaves_its_data_for_a_week_and_its_successor_starts_empty(site):
+def test_removed_service_leaves_its_data_and_its_successor_starts_empty(site):
     site.create()
     site.write()
     (host, _), old = site.list_running()[0], site.cluster.service("shop_db").id
     site.do(site.cluster.remove("shop_db"), seconds=0)
     site.create(template={"Placement": {"Constraints": [f"node.hostname=={host.name}"]}})
     aside = f"{NAME}-removed-{old[:12]}"
-    assert (site.read(), site.list_filled(), site.list_expiring()) == ([None], [aside], [aside])
+    assert (site.read(), site.list_filled(), site.list_set_aside()) == ([None], [aside], [aside])
     assert f"{aside} {host.name} set aside" in " ".join(site.project.succeed("volume ls").out.split())
     assert [node.removed_services for node in site.cluster.store.nodes.all()] == [()] * 3
     site.write()
-    site.sleep(70)
     site.crash()
-    assert (site.read(), site.list_filled(), site.list_expiring()) == (["rows"], [NAME], [])
+    assert (site.read(), sorted(site.list_filled())) == (["rows"], [NAME, aside])
 
 
-@pytest.mark.usefixtures("short_week")
-def test_volume_that_was_set_aside_stays_once_a_service_names_it(site):
+def test_volume_that_was_set_aside_can_be_mounted_by_its_name(site):
     site.create()
     site.write()
     site.do(site.cluster.remove("shop_db"))
-    (aside,) = site.list_expiring()
-    for host in site.cluster.hosts.values():
-        host.skew_ns += 30 * 86400 * 10**9
-    site.sleep(10)
+    (aside,) = site.list_set_aside()
     site.create("store:1", {**ANONYMOUS, "Source": aside}, name="rescue")
     assert site.read("rescue") == ["rows"]
     site.do(site.cluster.remove("rescue"), seconds=80)
-    assert (site.list_filled(), site.list_expiring()) == ([aside], [])
+    assert (site.list_filled(), site.list_set_aside()) == ([aside], [])
 
 
 def test_host_that_was_off_sets_the_data_aside_when_it_returns(site):
@@ -176,32 +165,10 @@ def test_host_that_was_off_sets_the_data_aside_when_it_returns(site):
     assert site.read() == [None]
     site.project.act(host.start)
     site.sleep(20)
-    assert site.list_expiring() == site.list_filled() != []
+    assert site.list_set_aside() == site.list_filled() != []
 
 
-@pytest.mark.usefixtures("short_week")
-@pytest.mark.parametrize(
-    ("image", "before", "after"),
-    [("store:1", [], [{**ANONYMOUS, "Source": "data"}]), ("web:1", [ANONYMOUS], [])],
-    ids=["covered", "removed"],
-)
-def test_unmounted_volume_expires_unless_its_mount_returns(site, image, before, after):
-    swarm = site.project.swarm.sim.run(site.cluster.api("GET", "/swarm"))
-    spec = swarm["Spec"] | {"Orchestration": {"TaskHistoryRetentionLimit": 0}}
-    site.do(site.cluster.api("POST", "/swarm/update", spec, f"version={swarm['Version']['Index']}"), 0)
-    site.create(image, *before)
-    site.write()
-    site.change(Mounts=after)
-    assert site.list_expiring() == [NAME]
-    site.change(Mounts=before)
-    assert (site.read(), site.list_expiring()) == (["rows"], [])
-    site.change(Mounts=after)
-    site.sleep(70)
-    assert site.list_filled() == []
-
-
-@pytest.mark.usefixtures("short_week")
-def test_nothing_expires_after_a_scaling_or_swarmctl_stack_rm(site):
+def test_nothing_is_set_aside_after_a_scaling_or_swarmctl_stack_rm(site):
     def deploy(host):
         placement = {"constraints": [f"node.hostname!={host}"]}
         site.project.write({"db": {"image": "store:1", "deploy": {"placement": placement}}})
@@ -214,7 +181,7 @@ def test_nothing_expires_after_a_scaling_or_swarmctl_stack_rm(site):
     site.project.succeed("stack rm shop")
     site.sleep(70)
     deploy("m1")
-    assert (site.read(), site.list_expiring()) == (["rows"], [])
+    assert (site.read(), site.list_set_aside()) == (["rows"], [])
 
 
 def test_one_off_task_mounts_the_data(site):
@@ -267,7 +234,7 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
         ]
         if end == "removal":
             site.do(site.cluster.remove("shop_db"))
-            assert site.list_expiring() == site.list_filled() != []
+            assert site.list_set_aside() == site.list_filled() != []
             return
         if end == "scaling":
             site.do(site.cluster.scale("shop_db", 0))

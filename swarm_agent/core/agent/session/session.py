@@ -59,13 +59,13 @@ from swarm_agent.core.rpc.messages import (
     Piece,
     Probe,
     ProbeReply,
+    RemovedServices,
     Silent,
     Statuses,
     Trust,
     TunnelWanted,
     Up,
     UsageReport,
-    VolumeExpiry,
     VolumeReports,
     VolumeSteps,
     Welcome,
@@ -108,7 +108,7 @@ class Orders(Protocol):
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None: ...
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
-    def pass_on(self, order: VolumeSteps | PathsWanted | DataWanted | VolumeExpiry) -> None: ...
+    def pass_on(self, order: VolumeSteps | PathsWanted | DataWanted | RemovedServices) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
@@ -491,7 +491,7 @@ class SessionAgent:
                 case PathsWanted(request_id):
                     self._paths_request = request_id
                     self._orders.pass_on(message)
-                case DataWanted() | VolumeExpiry():
+                case DataWanted() | RemovedServices():
                     self._orders.pass_on(message)
                 case LogsWanted():
                     self._orders.logs_wanted(message)

@@ -85,7 +85,7 @@ class ContainerSetup:
         self._revision = revision
         self._logins = logins
         expand = partial(shared.contents.expanded, task, revision)
-        self.context = TaskContext(task, revision, expand, volumes, donor)
+        self.context = TaskContext(task, revision, expand, volumes, donor, report=self.set_detail)
         self._report_detail = report_detail
         self.is_leased = revision.singleton or 0 < task.lease == task.status.lease
         self._details: dict[str, tuple[str, str]] = {}

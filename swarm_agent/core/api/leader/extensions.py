@@ -17,6 +17,7 @@ from typing import Generic, Protocol, TypeVar
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.changes import (
+    AcceptedRemoval,
     AcceptedRollback,
     AcceptedService,
     DeclaredService,
@@ -48,7 +49,7 @@ CheckedChange = (
     | SecretRemoval
     | ClusterSpec
 )
-AcceptedChange = AcceptedService | AcceptedRollback | Content
+AcceptedChange = AcceptedService | AcceptedRollback | AcceptedRemoval | Content
 LayoutReader = Callable[
     [Reader, Sequence[ServiceSpec], Mapping[str, str], str], Awaitable[Mapping[str | None, ImageLayout]]
 ]

@@ -19,7 +19,12 @@ from swarm_agent.core.api.leader.service_rows import (
 from swarm_agent.core.api.leader.writes import must_be_free, set_result, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve_as_docker
 from swarm_agent.core.control import private_ports, removed_volumes
-from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
+from swarm_agent.core.control.changes import (
+    AcceptedRemoval,
+    AcceptedRollback,
+    AcceptedService,
+    DeclaredService,
+)
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import stopping
 from swarm_agent.core.control.replica_count import list_scaling_warnings
@@ -42,6 +47,7 @@ async def create(backend: Leader, command: CreateService) -> Response:
     spec = resolved(backend.store, _named(backend, command.spec), as_docker=True)
     acceptable(backend, backend.store, spec)
     id_ = command.id or backend.new_id()
+    left: list[str] = []
 
     def decide() -> list[Put | Delete]:
         must_be_free(backend.store, id_)
@@ -53,12 +59,13 @@ async def create(backend: Leader, command: CreateService) -> Response:
         if command.startable:
             backend.admission.check(view, DeclaredService(None, service))
         service = _amend(backend, view, service, replaced)
+        left[:] = _list_left_by_replaced(backend, replaced, service)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
     notices = await _probe(backend, command, Service(id=id_, spec=spec))
-    set_result(backend, json_response({"ID": id_, "Warnings": notices or None}, 201))
+    set_result(backend, lambda: json_response({"ID": id_, "Warnings": notices + left or None}, 201))
     await write_until(backend, id_, decide)
-    said = notices + _warnings(backend, usage, id_)
+    said = notices + left + _warnings(backend, usage, id_)
     return json_response({"ID": id_, "Warnings": said or None}, 201)
 
 
@@ -76,6 +83,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     )
 
     layout = await _read_layout(backend, spec, command.registry_auth)
+    left: list[str] = []
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
@@ -91,6 +99,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
             check_data_kept(view, changed, revision)
             backend.admission.check(view, DeclaredService(now, changed))
         known = backend.store.revisions.get(revision.id) is not None
+        left[:] = _list_left_by_replaced(backend, replaced, changed)
         return [
             *_list_deletions(replaced),
             *(() if known else (Put(revision, 0),)),
@@ -98,7 +107,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         ]
 
     change(service)  # an invalid spec is reported before an outdated version
-    notices += private_ports.list_warnings(service.spec, spec)
+    notices += left + private_ports.list_warnings(service.spec, spec)
     if not is_deployment:  # a redeployment is no manual scaling
         notices += list_scaling_warnings(spec, service.spec)
     set_result(backend, json_response({"Warnings": notices or None}))
@@ -187,16 +196,42 @@ def list_rollback_warnings(service: Service) -> list[str]:
 
 
 async def remove(backend: Leader, command: RemoveService) -> Response:
+    """The response is empty, like Docker's, unless the removal leaves volumes."""
     id_ = resolve_as_docker(backend.store, Service, command.service).id
+    notices: list[str] = []
 
     def decide() -> list[Put | Delete]:
         service = resolve_as_docker(backend.store, Service, id_)
         volumes = () if command.keeps_volumes else removed_volumes.list_writes(backend.store, service)
+        view = PendingView(backend.store)
+        view.delete(service)
+        for write in volumes:
+            if isinstance(write, Put):
+                view.put(write.record)
+        notices[:] = _list_left(backend, view, [service])
         return [Delete("service", service.id, service.version), *volumes]
 
-    set_result(backend, Response())
+    def respond() -> Response:
+        return json_response({"Warnings": notices}) if notices else Response()
+
+    set_result(backend, respond)
     await write_until(backend, id_, decide)
-    return Response()
+    return respond()
+
+
+def _list_left(backend: Leader, view: View, removed: list[Service]) -> list[str]:
+    """Return the warnings about what removed services leave. ``view``: the state after the command."""
+    return backend.admission.list_warnings(view, AcceptedRemoval(backend.store, removed))
+
+
+def _list_left_by_replaced(backend: Leader, replaced: list[Service], successor: Service) -> list[str]:
+    if not replaced:
+        return []
+    after = PendingView(backend.store)
+    for service in replaced:
+        after.delete(service)
+    after.put(successor)
+    return _list_left(backend, after, replaced)
 
 
 def _named(backend: Leader, spec: ServiceSpec) -> ServiceSpec:

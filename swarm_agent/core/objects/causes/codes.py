@@ -21,6 +21,7 @@ class Cause(StrEnum):
     INIT_CONTAINER = "init_container"  # it waits for its init container to exit
     PULL_STALLED = "pull_stalled"
     REQUEST_REFUSED = "request_refused"  # it responded with 4xx where the previous task gave 2xx
+    FILES_HIDDEN = "files_hidden"  # a kept volume hides files of its image
     JOB_TIMEOUT = "job_timeout"  # the run of its job exceeded the time limit
     # of a task's error
     CHECK_FAILED = "check_failed"  # its last health check

@@ -18,7 +18,6 @@ from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount, VolumeOptions
 from swarm_agent.core.objects.stored.records import Task
-from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 from swarm_agent.data.node.kept import local_volumes
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
@@ -43,7 +42,7 @@ async def inherit_from_compose(
 ) -> None:
     """Fill new volumes from the replica's container in the Compose project that has the stack's name.
 
-    Their data was not the service's to begin with, so they lack the label that lets a volume expire.
+    Their data was not the service's to begin with, so they lack the label that lets a node set them aside.
     """
     if not new or not (stack := task.service_labels.get(STACK_LABEL)):
         return
@@ -86,7 +85,7 @@ async def _is_empty(engine: Engine, files: MountFolders, name: str) -> bool:
     if (volume := await local_volumes.find_volume(engine, name)) is None:
         return True
     folder = local_volumes.get_folder(volume)
-    return local_volumes.is_plain(volume) and await files.digest(folder, 0) == EMPTY_DIGEST
+    return local_volumes.is_plain(volume) and await files.is_empty(folder)
 
 
 def _is_task(container: Json) -> bool:

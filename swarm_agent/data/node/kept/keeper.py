@@ -1,4 +1,4 @@
-"""Takes the volumes that a node names through their life, from the first task to their expiry."""
+"""Takes the volumes that a node names through their life, from the first task to their service's removal."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from swarm_agent.core.objects.errors import SwarmError, Unavailable
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.specs import Mount, VolumeOptions
 from swarm_agent.core.objects.stored.records import Task
-from swarm_agent.core.rpc.messages import VolumeExpiry
-from swarm_agent.data.node.kept import expiry, inheritance, local_volumes
-from swarm_agent.data.node.kept.image_files import ImageFileKeeper
-from swarm_agent.data.node.kept.ledger import Donor, Ledger, LedgerEntry
+from swarm_agent.core.rpc.messages import RemovedServices
+from swarm_agent.data.node.kept import inheritance, local_volumes, removed
+from swarm_agent.data.node.kept.image_files import ImageFileKeeper, StartingMount
+from swarm_agent.data.node.kept.ledger import Donor, ImageFiles, Ledger, LedgerEntry
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
@@ -27,18 +27,21 @@ class VolumeKeeper:
     def __init__(self, engine: Engine, folders: MountFolders, ledger: Ledger) -> None:
         self._engine, self._folders, self._ledger = engine, folders, ledger
         self._files = ImageFileKeeper(engine, folders, ledger)
-        self._new: dict[str, str] = {}  # by volume, the task whose container is about to create it
-        self.order = VolumeExpiry()
+        self._new: set[str] = set()  # volumes that a container may be about to create
+        self.order = RemovedServices()
 
-    async def prepare(self, task: Task, donor: str, kept: Mapping[str, Mount]) -> None:
-        """Bring the slot's data, if it has any, into the volumes that its container is about to mount."""
+    async def prepare(self, task: Task, donor: str, kept: Mapping[str, Mount], image: str) -> None:
+        """Bring the slot's data, if it has any, into the volumes that its container is about to mount.
+
+        ``image``: the id of the image whose files the engine will copy into a new volume.
+        """
         async with self._ledger.lock:
             try:
-                await self._prepare(task, donor, kept)
+                await self._prepare(task, donor, kept, image)
             except EngineError as err:
                 raise Unavailable(f"cannot prepare the volumes of the task's image: {err}") from err
 
-    async def _prepare(self, task: Task, donor: str, kept: Mapping[str, Mount]) -> None:
+    async def _prepare(self, task: Task, donor: str, kept: Mapping[str, Mount], image: str) -> None:
         names = {path: mount.source or "" for path, mount in kept.items()}
         for name in names.values():
             if self._is_removed(name):
@@ -55,34 +58,28 @@ class VolumeKeeper:
         await inheritance.inherit_from_compose(self._engine, self._folders, task, new)
         for path, name in names.items():
             volume = await local_volumes.find_volume(self._engine, name)
-            self._new.pop(name, None)
             if volume is None:
-                self._new[name] = task.id
+                self._new.add(name)
             elif not local_volumes.is_named_by_node(volume):
                 self._ledger.entries.pop(name, None)
                 continue
             known = self._ledger.entries.get(name) or LedgerEntry("", "", path)
-            files = known.files if volume else None
+            files = known.files if volume else ImageFiles(image)
             self._ledger.entries[name] = LedgerEntry(
                 task.service_id, task.service_name, path, known.donor, files
             )
         await self._ledger.save()
 
-    async def record_files(self, task: Task, image: str) -> None:
-        """Remember the image's files in the volumes that the task's container has just created."""
-        for name in [name for name, task_id in self._new.items() if task_id == task.id]:
-            async with self._ledger.lock:
-                if self._new.pop(name, "") == task.id:
-                    await self._files.record(name, image)
-
-    async def refresh_files(self, task: Task, names: Iterable[str], image: str) -> None:
-        """Complete the volumes of a task that is about to start, with a donor's files or its image's."""
+    async def complete(self, name: str) -> None:
+        """Give the volume of a task that is about to start the files that a donor still has."""
         async with self._ledger.lock:
-            for name in names:
-                self._new.pop(name, None)  # a task is about to write
-                if name in self._ledger.entries:
-                    await self._take_over(name)
-                    await self._files.refresh(name, image, f"{name}-previous-{task.id[:12]}")
+            self._new.discard(name)
+            await self._take_over(name)
+
+    async def follow_image(self, mount: StartingMount) -> list[str]:
+        """Give a volume its image's files if that is safe, and return the paths of those that it hides."""
+        async with self._ledger.lock:
+            return await self._files.follow(mount) if mount.name in self._ledger.entries else []
 
     async def release(self, names: Iterable[str]) -> None:
         """Treat volumes as named ones from now on, because a spec names them."""
@@ -133,7 +130,7 @@ class VolumeKeeper:
         ):
             raise Unavailable(f"task {donor.name} of a removed service has not stopped yet")
         await self._take_over(name)
-        await expiry.set_aside(self._engine, self._folders, self._ledger, name)
+        await removed.set_aside(self._engine, self._folders, self._ledger, name)
 
     def _is_removed(self, name: str) -> bool:
         entry = self._ledger.entries.get(name)
@@ -145,23 +142,23 @@ class VolumeKeeper:
         """Return whether a volume waits for the end of a container."""
         return any(one.replaced_from or self._is_removed(name) for name, one in self._ledger.entries.items())
 
-    async def tidy(self, elapsed_s: Mapping[str, float]) -> None:
-        """Do what is due for each volume. ``elapsed_s``: by volume, the time to add to its expiry."""
+    async def tidy(self) -> None:
+        """Do what is due for each volume."""
         for name in list(self._ledger.entries):
             async with self._ledger.lock:
                 try:
-                    await self._tidy(name, elapsed_s.get(name, 0.0))
+                    await self._tidy(name)
                 except Unavailable as err:
                     log.debug("volume %s has to wait: %s", name, err)
                 except SwarmError as err:
                     log.warning("cannot clean up volume %s yet: %s", name, err)
         await self._ledger.save()
 
-    async def _tidy(self, name: str, elapsed_s: float) -> None:
+    async def _tidy(self, name: str) -> None:
         if (entry := self._ledger.entries.get(name)) is None:
             return
         if entry.replaced_from:
-            await self._files.delete_replaced(name)
+            await self._files.delete_second(name)
         elif self._is_removed(name):
             await self._set_aside(name)
         elif entry.donor:
@@ -169,10 +166,6 @@ class VolumeKeeper:
             container = await self._find_container(entry.donor)
             if container is None or not local_volumes.has_process(container):
                 await self._take_over(name)
-        elif name in self.order.expiring:
-            await expiry.expire(self._engine, self._ledger, name, elapsed_s)
-        elif entry.idle_s:
-            self._ledger.entries[name] = replace(entry, idle_s=0.0)
 
     async def forget_deleted(self, names: Iterable[str]) -> None:
         """Drop the entries of those volumes that no longer exist."""

@@ -1,4 +1,4 @@
-"""What a node remembers about the volumes that it has named. A volume without an entry never expires."""
+"""What a node remembers about the volumes that it has named."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import msgspec
 
 from swarm_agent.core.system.durable_files import read_written, remove_written, write_atomically
 from swarm_agent.core.system.state_writer import StateWriter
+from swarm_agent.data.node.folder_content import ContentSummary
 
 log = logging.getLogger(__name__)
 
@@ -27,10 +28,12 @@ class Donor(msgspec.Struct, frozen=True):
 
 
 class ImageFiles(msgspec.Struct, frozen=True):
-    """A volume's files as the image with this id has provided them."""
+    """What the image with this id has at a volume's path, apart from ``mount_points``."""
 
     image: str
-    digest: str
+    content: ContentSummary | None = None  # None: not read yet
+    mount_points: tuple[str, ...] = ()
+    digest: str = ""  # unused; without it, the previous release could not read the ledger after a rollback
 
 
 class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -38,12 +41,12 @@ class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     service: str
     path: str
     donor: Donor | None = None
-    files: ImageFiles | None = None  # None once a task has changed them
+    files: ImageFiles | None = None  # of the image that the volume has followed last
     is_set_aside: bool = False
-    idle_s: float = 0.0  # how long it has been expiring, measured only while the agent runs
     replaced_from: str = ""  # the volume whose earlier image's files it has
     is_filling: bool = False  # until then, it has only the next image's files
     readers: tuple[str, ...] = ()  # ids of the containers that were using those files
+    disposable: tuple[ImageFiles, ...] = ()  # it may be deleted if its content is one of these
 
 
 class Ledger:
@@ -58,7 +61,7 @@ class Ledger:
         except FileNotFoundError:
             pass
         except (OSError, msgspec.DecodeError) as err:
-            log.warning("cannot read %s, so the volumes that it lists will not expire: %s", self._path, err)
+            log.warning("cannot read %s, so its volumes count as named ones: %s", self._path, err)
         self._saved = dict(self.entries)
 
     async def put(self, name: str, entry: LedgerEntry) -> None:

@@ -7,22 +7,26 @@ import logging
 
 from msgspec.structs import replace
 
+from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.agent.tasks.container import build_mount, container_name
 from swarm_agent.core.agent.tasks.extensions import TaskContext, UnrecordedPaths
 from swarm_agent.core.node.extensions import NodePart, PartOrder
 from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.undeclared import list_undeclared
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import AnonymousVolume, NodeDescription, Task
-from swarm_agent.core.objects.volumes import EMPTY_DIGEST, list_mounts
-from swarm_agent.core.rpc.messages import VolumeExpiry
+from swarm_agent.core.objects.volumes import list_mounts
+from swarm_agent.core.objects.wording import join_names
+from swarm_agent.core.rpc.messages import RemovedServices
 from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.core.system.waiting import wait_for_event
-from swarm_agent.data.node.kept import expiry
+from swarm_agent.data.node.kept.image_files import StartingMount
 from swarm_agent.data.node.kept.inheritance import inherit_from_task
 from swarm_agent.data.node.kept.keeper import VolumeKeeper
 from swarm_agent.data.node.kept.ledger import Ledger
@@ -31,14 +35,14 @@ from swarm_agent.data.node.project_files.mount_folders import MountFolders
 log = logging.getLogger(__name__)
 
 BUSY_S = 2.0
-COUNT_S = 600.0
-_DRIFT = 900 * defaults.SECOND  # a reported expiry changes only by more than this
+RETRY_S = 600.0
+_MAX_NAMED = 3
+_MAX_PATH = 80  # characters of a file's path in a task's message
 
 
 class NodeKeptVolumes(NodePart):
     def __init__(self, member: LocalMember, folders: MountFolders) -> None:
         self._engine, self._folders = member.context.engine, folders
-        self._member, self._now = member, member.context.environment.now
         self._ledger = Ledger(
             member.node_files.state_dir,
             member.context.environment.write_state,
@@ -47,7 +51,6 @@ class NodeKeptVolumes(NodePart):
         self._keeper = VolumeKeeper(self._engine, folders, self._ledger)
         self._due = asyncio.Event()
         self._unlisted: list[str] = []  # volumes in the ledger that the engine did not list
-        self._expiries: dict[str, int] = {}  # as reported
         member.workload.containers.before_removal = self._keeper.rescue
 
     # --- tasks -------------------------------------------------------------------------------------------
@@ -66,7 +69,8 @@ class NodeKeptVolumes(NodePart):
         if context.keeping is None:
             return mounts
         template, recorded = context.expand().template, context.keeping.image_paths
-        config = (await self._inspect_image(context)).get("Config") or {}
+        image = await self._engine.call("GET", f"/images/{context.image}/json")
+        config = image.get("Config") or {}
         found = {*(config.get("Volumes") or ()), *list_undeclared(template, config, recorded)}
         kept = kept_volumes.build_task_mounts(context.task, template, (*recorded, *found))
         if not kept:
@@ -74,33 +78,43 @@ class NodeKeptVolumes(NodePart):
         unrecorded = sorted(kept.keys() & set(map(kept_volumes.normalize, found)).difference(recorded))
         if unrecorded and context.keeping.awaits_record:
             raise UnrecordedPaths(tuple(unrecorded), config)
-        await self._keeper.prepare(context.task, context.donor, kept)
+        await self._keeper.prepare(context.task, context.donor, kept, image["Id"])
         others = [one for one in mounts if kept_volumes.normalize(one["Target"]) not in kept]
-        return others + [self._build_mount(mount) for mount in kept.values()]
+        return others + [self._build_mount(mount, image["Id"]) for mount in kept.values()]
 
-    def _build_mount(self, mount: Mount) -> Json:
+    def _build_mount(self, mount: Mount, image: str) -> Json:
         built, entry = build_mount(mount), self._ledger.entries.get(mount.source or "")
-        if entry and entry.files and entry.files.digest == EMPTY_DIGEST:
-            built["VolumeOptions"]["NoCopy"] = True  # the engine's copy would count as a task's change
+        files = entry.files if entry else None
+        if files and files.image != image and files.content and not files.content.entries:
+            built["VolumeOptions"]["NoCopy"] = True  # the engine would fill it while the old task writes
         return built
-
-    async def _inspect_image(self, context: TaskContext) -> Json:
-        image: Json = await self._engine.call("GET", f"/images/{context.image}/json")
-        return image
-
-    async def finish_create(self, context: TaskContext, mounts: list[Json]) -> None:
-        if any(one.get("Source") in self._ledger.entries for one in mounts):
-            stated = defaults.container(context.revision.template).mounts or ()
-            if not any(kept_volumes.is_anonymous(one) and _is_left_empty(one) for one in stated):
-                await self._keeper.record_files(context.task, (await self._inspect_image(context))["Id"])
 
     async def prepare_start(self, context: TaskContext) -> None:
         own = {n for n, one in self._ledger.entries.items() if one.service_id == context.task.service_id}
-        if own:
-            container = await self._engine.call("GET", f"/containers/{container_name(context.task)}/json")
-            names = [one["Name"] for one in container["Mounts"] if one.get("Name") in own]
-            await self._keeper.refresh_files(context.task, names, container.get("Image") or context.image)
+        if not own:
+            return
+        container = await self._engine.call("GET", f"/containers/{container_name(context.task)}/json")
+        mounted = {kept_volumes.normalize(one["Destination"]): one.get("Name") for one in container["Mounts"]}
+        stated = defaults.container(context.revision.template).mounts or ()
+        unfilled = {kept_volumes.normalize(one.target) for one in stated if _is_left_empty(one)}
+        warnings = []
+        try:
+            for path, name in ((path, name) for path, name in mounted.items() if name in own):
+                await self._keeper.complete(name)
+                inside = tuple(one.removeprefix(f"{path}/") for one in mounted if one.startswith(f"{path}/"))
+                mount = StartingMount(context.task, name, container["Image"], inside)
+                warnings += [] if path in unfilled else await self._follow_image(path, mount)
+        finally:
             self._due.set()
+        context.report("image files", "; ".join(warnings), Cause.FILES_HIDDEN if warnings else "")
+
+    async def _follow_image(self, path: str, mount: StartingMount) -> list[str]:
+        """Return a warning unless the task gets its image's files. A full disk must not keep it down."""
+        try:
+            hidden = await self._keeper.follow_image(mount)
+        except EngineError as err:
+            return [f"volume {mount.name} may hide files of the image in {path}, which cannot be read: {err}"]
+        return [_describe_hidden(mount.name, path, hidden)] if hidden else []
 
     def observe_anonymous(self, context: TaskContext, inspection: Json, paths: tuple[str, ...]) -> None:
         task, template = context.task, context.revision.template
@@ -119,12 +133,12 @@ class NodeKeptVolumes(NodePart):
 
     # --- the leader ----------------------------------------------------------------------------------------
     def handle_order(self, order: PartOrder) -> None:
-        if isinstance(order, VolumeExpiry):
+        if isinstance(order, RemovedServices):
             self._keeper.order = order
             self._due.set()
 
     def drop_orders(self) -> None:
-        self._keeper.order = VolumeExpiry()
+        self._keeper.order = RemovedServices()
 
     def describe(self, description: NodeDescription) -> NodeDescription:
         self._unlisted = sorted(self._ledger.entries.keys() - description.volumes)
@@ -140,7 +154,6 @@ class NodeKeptVolumes(NodePart):
                 service=entry.service,
                 path=entry.path,
                 is_set_aside=entry.is_set_aside,
-                expires_at=self._expiries.get(name, 0),
             )
             for name, entry in sorted(self._ledger.entries.items())
             if not entry.replaced_from
@@ -151,32 +164,26 @@ class NodeKeptVolumes(NodePart):
         return {"anonymous volumes": self._run}
 
     async def _run(self) -> None:
-        loop, counted, since = asyncio.get_running_loop(), self._keeper.order.expiring, 0.0
         while True:
             self._due.clear()
-            # The order of a leader that is out of reach may be outdated.
-            elapsed_s = loop.time() - since if self._member.session.connected.is_set() and since else 0.0
-            elapsed, since = dict.fromkeys(counted, min(elapsed_s, COUNT_S)), loop.time()
-            counted = self._keeper.order.expiring
             try:
-                await self._keeper.tidy(elapsed)
+                await self._keeper.tidy()
                 await self._keeper.forget_deleted(self._unlisted)
             except (SwarmError, OSError) as err:
                 log.warning("cannot update the list of this node's anonymous volumes: %s", err)
-            self._report_expiries()
-            await wait_for_event(self._due, BUSY_S if self._keeper.is_busy() else COUNT_S)
-
-    def _report_expiries(self) -> None:
-        known, self._expiries = self._expiries, {}
-        for name in self._keeper.order.expiring:
-            if entry := self._ledger.entries.get(name):
-                at = self._now() + int((expiry.KEEP_S - entry.idle_s) * defaults.SECOND)
-                self._expiries[name] = at if abs(at - known.get(name, 0)) > _DRIFT else known[name]
-        if self._expiries != known:
-            self._member.describer.report_change()
+            await wait_for_event(self._due, BUSY_S if self._keeper.is_busy() else RETRY_S)
 
     async def leave(self) -> None:
         await self._ledger.clear()
+
+
+def _describe_hidden(volume: str, path: str, hidden: list[str]) -> str:
+    named = join_names((f"{path}/{one[:_MAX_PATH]}" for one in hidden), _MAX_NAMED)
+    named = named.encode(errors="replace").decode()  # a file's name need not be UTF-8
+    return (
+        f"volume {volume} keeps its own content, so it hides the image's {named}. "
+        f"If {path} has no data, list it in the label {PREFIX}ephemeral-volumes"
+    )
 
 
 def _is_anonymous(mount: Mount) -> bool:

@@ -81,11 +81,12 @@ async def load_rows(backend: Reader, facts: SwarmFacts) -> list[VolumeRow]:
 def _build_row(
     volume: SwarmVolumeView, sizes: _Sizes, problems: list[Finding], facts: SwarmFacts
 ) -> VolumeRow:
-    main = [copy for copy in volume.copies if copy.state == "current"]
+    main = [copy for copy in volume.copies if copy.state == "current" or copy.node_id == volume.owner_id]
     if not main and not volume.owner:
         main = volume.copies
     measured = [sizes.by_copy[key] for copy in main if (key := (volume.name, copy.node_id)) in sizes.by_copy]
-    services = sorted({*(name for c in main for name in c.services), *(c.service for c in volume.claims)})
+    claimed = (claim.service for claim in volume.claims if claim.former is not True)
+    services = sorted({*(name for c in main for name in c.services), *claimed})
     down = {node.id for node in facts.nodes if node.state == "down"}
     faults = {one.code for one in problems} - {"VOLUME_COPY_DIVERGED"}  # that is about another copy
     if volume.operation:

@@ -29,16 +29,18 @@ def test_exchange_without_the_system_call(folders):
     assert list_contents(folders) == [["_data", "_data/new"], ["_data", "_data/old"]]
 
 
-def test_interrupted_exchange_is_undone(folders, monkeypatch):
-    rename = Path.rename
+@pytest.mark.parametrize(("renames", "expected"), [(1, ("old", "new")), (2, ("new", "old"))])
+def test_interrupted_exchange_is_repaired(folders, monkeypatch, renames, expected):
+    rename, done = Path.rename, []
 
-    def rename_first(source, target):
-        if source == folders[1]:
+    def rename_some(source, target):
+        done.append(source)
+        if len(done) == renames + 1:
             raise OSError(errno.EIO, "interrupted")
         return rename(source, target)
 
-    monkeypatch.setattr(Path, "rename", rename_first)
+    monkeypatch.setattr(Path, "rename", rename_some)
     with pytest.raises(FilesError, match="interrupted"):
         asyncio.run(MountFolders().exchange_folders(*folders))
-    asyncio.run(MountFolders().undo_exchange(folders[0]))
-    assert list_contents(folders) == [["_data", "_data/old"], ["_data", "_data/new"]]
+    asyncio.run(MountFolders().repair_exchange(*folders))
+    assert list_contents(folders) == [["_data", f"_data/{name}"] for name in expected]

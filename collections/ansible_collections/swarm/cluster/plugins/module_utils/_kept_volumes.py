@@ -19,12 +19,3 @@ def list_kept(spec: Json) -> dict[str, str]:
     pattern = re.escape(spec.get("Name") or "") + rf"_.*-[0-9a-f]{{6}}({re.escape(PER_SLOT)})?"
     mounts = list_mounts(spec)
     return {one["Target"]: one["Source"] for one in mounts if re.fullmatch(pattern, one.get("Source") or "")}
-
-
-def describe_remains(removed: Json) -> list[str]:
-    """Return a warning for each kept volume of a removed service, because no file names it."""
-    return [
-        f"the data that the removed service {removed['Name']} had in {path} stays in volume "
-        + source.replace(PER_SLOT, "_SLOT")
-        for path, source in list_kept(removed).items()
-    ]

@@ -189,20 +189,21 @@ class PreviewClient(Client):
         super().remove(path, module)
         self._put(kind, name, None)
 
-    def _remove(self, kind: str, key: str, query: Json | None) -> None:
-        row = self._find(kind, key)
+    def _remove(self, kind: str, key: str, query: Json | None) -> Any:
+        row, answer = self._find(kind, key), None
         name = _get_spec(row)["Name"]
         if users := sorted(self._list_users(kind, row, self._list("service"))):
             raise ApiError(f"{kind} {name} is in use by service {', '.join(users)}", 400)
         try:
             if not is_new(row):
-                super().change("DELETE", f"/{kind}s/{key}", query)
+                answer = super().change("DELETE", f"/{kind}s/{key}", query)
         except ApiError as error:
             if "in use by" not in str(error) or not any(
                 self._list_users(kind, row, super().get("/services"))
             ):
                 raise
         self._put(kind, name, None)
+        return answer
 
     @staticmethod
     def _list_users(kind: str, row: Json, services: list[Json]) -> Iterator[str]:

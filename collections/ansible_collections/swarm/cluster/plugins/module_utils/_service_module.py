@@ -24,7 +24,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _filled_values,
     _hidden_values,
     _kept_labels,
-    _kept_volumes,
     _logins,
     _missing,
     _port_addresses,
@@ -128,14 +127,15 @@ class ServiceModule:
             return result
         result["diff"] = {"before": {"service": self.name}, "after": {}}
         try:
-            self.client.change(
+            answer = self.client.change(
                 "DELETE", "/services/" + service["ID"], _succession.build_force_query(self.params)
             )
         except ApiError as error:
             if error.status != 404:
                 raise
-        for warning in _kept_volumes.describe_remains(service["Spec"]):
-            self.module.warn(warning)
+        else:
+            for warning in (answer or {}).get("Warnings", ()):
+                self.module.warn(warning)
         if self.params["wait"] and not self.module.check_mode:
             self.wait_gone(service["ID"])
         return result
@@ -330,8 +330,6 @@ class ServiceModule:
         if replaced:
             self.check_data(spec)
             query = _succession.build_query(self.params, replaced["ID"])
-            for warning in _kept_volumes.describe_remains(replaced["Spec"]):
-                self.module.warn(warning)
         declared = _declared_options.renew(None, self.stated, dict(self.params, exclusive=True))
         answer = self.send(
             "/services/create", query, _declared_options.write(spec, declared) | self.defaulted

@@ -133,7 +133,7 @@ class StackModule:
         self.warn(removal.describe_kept())
         try:
             removal.check()
-            result = self.absent()
+            result = self.absent(keeps_volumes=False)
             names = (one["Name"] for one in removal.volumes)
             for volume in names if self.module.check_mode else removal.delete(self.params["wait_timeout"]):
                 result["changes"].append(f"remove volume {volume}")
@@ -142,7 +142,7 @@ class StackModule:
         self.warn(filter(None, [removal.describe_backups()]))
         return result
 
-    def absent(self) -> Json:
+    def absent(self, keeps_volumes: bool = True) -> Json:
         timeout = (
             0
             if self.module.check_mode
@@ -156,6 +156,7 @@ class StackModule:
                 raise
             return {"changed": False, "changes": [], "services": []}
         self.warn(answer["Warnings"])
+        self.warn(answer.get("VolumeWarnings", ()) if keeps_volumes else ())
         gone = answer["Removed"]
         if ids and (left := _change.wait_until_stopped(self.client, ids, timeout)):
             self.fail(

@@ -127,7 +127,8 @@ class Pruner:
         if undeclared.kind == "login":
             path = "/swarm-agent/logins/" + quote(undeclared.name, safe="")
         try:
-            self._client.call("DELETE", DRY_RUN + path if self._client.check_mode else path)
+            answer = self._client.call("DELETE", DRY_RUN + path if self._client.check_mode else path)
+            self._report.warn((answer or {}).get("Warnings", []))
         except ApiError as error:
             if error.status in (400, 403, 409):
                 return str(error)

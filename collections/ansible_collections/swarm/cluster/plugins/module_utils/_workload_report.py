@@ -9,7 +9,6 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._content_versions import FOLLOWS_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._contents import split_diff
-from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
@@ -72,9 +71,11 @@ class Report:
             diffs = split_diff(diff) if run.entry.kind == "config" else [diff]
             self._diffs += [{**one, "before_header": label, "after_header": label} for one in diffs]
 
+    def warn(self, warnings: list[str]) -> None:
+        self._warnings += warnings
+
     def add_removal(self, one: SwarmObject) -> None:
         self.changes.append(f"remove {one.label}")
-        self._warnings += describe_remains(one.spec) if one.kind == "service" else []
         headers = {"before_header": one.label, "after_header": one.label}
         self._diffs.append({"before": {one.kind: one.name}, "after": {}, **headers})
 

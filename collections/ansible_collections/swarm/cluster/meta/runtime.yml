@@ -38,6 +38,7 @@ action_groups:
     - swarm_state
     - swarm_upgrade_info
     - swarm_volume_backup
+    - swarm_volume_hold
     - swarm_volume_info
     - swarm_volume_move
     - swarm_volume_restore

@@ -68,6 +68,9 @@
     - name: Check that the swarm can encrypt, or store its opt-out
       ansible.builtin.import_tasks: tasks/check_encryption.yml
 
+    - name: Keep agents of 0.13 from deleting volumes
+      ansible.builtin.import_tasks: tasks/hold_volumes.yml
+
     - name: Upgrade the agents of releases before 0.13
       ansible.builtin.include_tasks: tasks/migrate_agents.yml
       when: cluster_migration.hosts | length > 0
@@ -139,6 +142,15 @@
         - name: Record that the agent is up to date
           ansible.builtin.set_fact:
             swarm_agent_outdated: false
+
+- name: End the hold on volumes
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  roles: [pipelining]
+  tasks:
+    - name: End the hold if all managers are upgraded
+      ansible.builtin.import_tasks: tasks/hold_volumes.yml
 
 - name: Upgrade engines one at a time
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"

@@ -37,6 +37,12 @@ ACTIONS: Final = (
         observations.find_waiting,
     ),
     RequiredAction(
+        "A single replica on shared storage runs only once",
+        "If two tasks can use these files at once, set the label swarm-agent.volume-affinity=prefer. "
+        "Otherwise, after the loss of a host, switch it off and run docker node rm.",
+        observations.find_single,
+    ),
+    RequiredAction(
         "An automatic failover waits until the service can run",
         "Provide the missing images and host paths on the standbys. Copy a host directory into a named "
         "volume, mount it with :ro, or list its path in the label swarm-agent.no-standby.",

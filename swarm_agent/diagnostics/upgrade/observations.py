@@ -16,6 +16,7 @@ from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.stored.records import Service, VolumeClaim
 from swarm_agent.data.failover import readiness
 from swarm_agent.data.map import claims, data_map
+from swarm_agent.data.placement import single_writer
 from swarm_agent.diagnostics.upgrade.observed import ObservedSwarm
 
 Subjects = Iterator[tuple[str, str]]
@@ -50,6 +51,14 @@ def _may_be_unwritten(swarm: ObservedSwarm, service: Service, claim: VolumeClaim
     has_target = len(swarm.stored.nodes) > 1
     is_decided = claim.current.hostname in swarm.simulated or options_of(service).volume_affinity
     return has_target and not (is_decided or is_server(service))
+
+
+def find_single(swarm: ObservedSwarm) -> Subjects:
+    """Yield the shared storage of single replicas. Databases and singletons already run only once."""
+    for service in swarm.view.services.all():
+        if not (is_server(service) or options_of(service).singleton):
+            names = single_writer.list_awaited(swarm.view, service)
+            yield from ((service.spec.name or "", volumes.describe_data(name)) for name in names)
 
 
 def find_kept(swarm: ObservedSwarm) -> Subjects:

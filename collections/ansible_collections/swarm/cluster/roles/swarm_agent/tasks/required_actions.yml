@@ -22,6 +22,7 @@
       - "  A play gives a service the current content of its secrets and configs"
       - "  The proxy keeps its connections to tasks"
       - "  More replicas wait for their data"
+      - "  A single replica on shared storage runs only once"
       - "  An automatic failover waits until the service can run"
       - "  More anonymous volumes outlive their task"
       - "To list whom the changes of 0.13.0 concern, set REPO to the URL of this project's repository, and run:"

@@ -83,6 +83,8 @@ class _StackReader:
         """Print to standard error, because scripts read the last line of the standard output."""
         sys.stdout.flush()
         print_data(self._last)
+        if waiting := self._last.get("Outcome", {}).get("Waiting"):
+            print(plain(f"note: {waiting}"), file=sys.stderr)
         print_standbys(self._last)
         for service, urls in self._last.get("URLs", {}).items():
             print(plain(f"{service}: {' '.join(urls)}"), file=sys.stderr)

@@ -47,6 +47,7 @@ from swarm_agent.stacks.deployments.service_state import (
     summarize_service,
 )
 from swarm_agent.stacks.deployments.verdict import judge
+from swarm_agent.stacks.deployments.waiting_note import describe_new
 from swarm_agent.stacks.planning import start_warnings
 from swarm_agent.status import closed_ports
 from swarm_agent.status.log_tail import describe_log
@@ -119,7 +120,7 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     own = [
         one for entry in stack.deployments if entry.number == int(match[1]) for one in describe_results(entry)
     ]
-    return {**await describe_outcome(backend, request, outcome), "Results": own}
+    return {**await describe_outcome(backend, request, outcome, int(match[2])), "Results": own}
 
 
 def describe_results(deployment: Deployment) -> list[Json]:
@@ -137,7 +138,10 @@ def describe_results(deployment: Deployment) -> list[Json]:
     ]
 
 
-async def describe_outcome(backend: Reader, request: Request, outcome: ChangeOutcome) -> Json:
+async def describe_outcome(
+    backend: Reader, request: Request, outcome: ChangeOutcome, asked_at: int = 0
+) -> Json:
+    """``asked_at``: the time of the request for the change, if it is known."""
     task = outcome.task
     wants_log = outcome.state != "pending" or request.query.get("log") == "1"
     store, names = backend.store, outcome.services if outcome.state == "pending" else ()
@@ -151,6 +155,7 @@ async def describe_outcome(backend: Reader, request: Request, outcome: ChangeOut
         "Cause": outcome.cause,
         "Route": outcome.route,
         "Results": [],
+        "Waiting": describe_new(store, outcome.services, asked_at) if outcome.state == "succeeded" else "",
         "Upgrading": any(upgrades.has_open_upgrade(store, service, backend.now()) for service in awaited),
         "TaskID": task.id if task is not None else "",
         "Log": await describe_log(backend, task) if wants_log and task and task.status.container else None,

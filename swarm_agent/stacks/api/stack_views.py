@@ -162,6 +162,7 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     cause: str  # the code of a failure
     route: str  # the URL whose requests fail
     results: list[ServiceResultView]  # of a deployment
+    waiting: str  # after a success, one line about the new services whose replicas wait for their data
     upgrading: (
         bool  # a new task may be upgrading its data; a client's default timeout does not count that time
     )

@@ -11,6 +11,7 @@ from swarm_agent.core.objects.causes.codes import Cause
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
+IMAGE = "web:1"
 WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
 VOLUME = {"Type": "volume", "Source": "data", "Target": "/data"}
 DIRECTORY = {"Type": "bind", "Source": "/srv/app", "Target": "/data"}
@@ -350,3 +351,34 @@ def test_a_read_only_mount_releases_a_waiting_task(site, mount):
     )
     site.project.sleep(20)
     assert len(site.list_hosts()) == 1
+
+
+WAITING = "waits instead of starting empty"
+
+
+def test_the_deployment_that_creates_a_waiting_service_says_so_once(site):
+    cache = {"labels": {"swarm-agent.volume-affinity": "prefer"}}
+    services = {
+        "app": {"image": IMAGE, "volumes": ["data:/data"]},
+        "cache": {"image": IMAGE, "volumes": ["/cache"], "deploy": cache},
+        "reader": {"image": IMAGE, "volumes": ["/srv/app:/files:ro"]},
+    }
+    site.project.write(services, volumes={"data": {}})
+    first, second = (site.project.succeed("deploy --resolve-image never").err for _ in range(2))
+    (line,) = (one for one in first.splitlines() if WAITING in one)
+    assert re.findall(r"shop_\w+ \(.*?\)", line) == ["shop_app (/data)"]
+    assert WAITING not in second
+
+
+@pytest.mark.parametrize("module", ["swarm_service", "swarm_stack"])
+def test_the_task_that_creates_a_waiting_service_says_so_once(site, module):
+    options = {
+        "swarm_service": {
+            "image": IMAGE,
+            "resolve_image": "never",
+            "mounts": [{"type": "volume", "target": "/data"}],
+        },
+        "swarm_stack": {"compose": [{"services": {"app": {"image": IMAGE, "volumes": ["/data"]}}}]},
+    }
+    results = [site.project.apply(module, name="shop", **options[module]) for _ in range(2)]
+    assert [WAITING in str(one.get("warnings")) for one in results] == [True, False]

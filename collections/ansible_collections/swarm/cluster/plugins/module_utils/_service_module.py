@@ -393,6 +393,7 @@ class ServiceModule:
             return result
         revision = result["revision"] = _change.fetch_progress(self.client, service_id)["Revision"]
         resume = {"id": service_id, "stale": stale, "changes": result["changes"], "revision": revision}
+        resume["is_new"] = self.created is not None
         if not self.params["wait"]:
             return dict(result, service=self.client.get("/services/" + service_id), resume=resume)
         return self.wait(resume, result)
@@ -435,6 +436,8 @@ class ServiceModule:
         log += _failed_jobs.conclude(self.client, progress["Outcome"], [progress], self.params)
         self.is_upgrading = bool(progress["Outcome"].get("Upgrading"))
         warnings = [*progress["Warnings"], *progress["MovedVolumes"]]
+        if resume.get("is_new") and progress["Outcome"].get("Waiting"):
+            warnings.append(progress["Outcome"]["Waiting"])
         for warning in warnings if progress["Outcome"]["State"] != "pending" else ():
             self.module.warn(warning)
         return _change.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log

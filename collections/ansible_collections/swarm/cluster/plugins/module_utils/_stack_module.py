@@ -410,6 +410,7 @@ class StackModule:
         self.warn(
             [text for s in stack["Services"] if s["Name"] in outcome["Services"] for text in s["Warnings"]]
         )
+        self.warn(filter(None, [outcome.get("Waiting")]))
         if outcome["State"] != "succeeded":
             self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
         others = [

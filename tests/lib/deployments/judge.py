@@ -7,13 +7,15 @@ import traceback
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest import mock
 
+from swarm_agent.core.control.left_data import judge as left_data
 from tests.lib.deployments.clients import WAYS, Swarmctl
 from tests.lib.deployments.model import BrokenPromise, Step, require
 from tests.lib.deployments.operations import OperatedModel
 from tests.lib.deployments.rough import RoughModel
 from tests.lib.deployments.stories import PLAIN, Command, Edit, Story, edit, write_story
-from tests.lib.deployments.swarm import Swarm
+from tests.lib.deployments.swarm import DATA, Swarm
 from tests.lib.deployments.wire import Wire
 from tests.lib.sim_cluster import simulation
 from tests.sim.minimise import shrink, without_a_part
@@ -30,8 +32,24 @@ class Verdict(NamedTuple):
     ways: Ways
 
 
+def _allow_other_volumes():
+    """Let stories change a service's volume, which the judge of data covers. All else is judged."""
+    describe_hold = left_data.describe_hold
+
+    def find_volume(revision):
+        return [one.source for one in revision.template.container_spec.mounts or () if one.target == DATA]
+
+    def describe(view, service, revision=None, layout=None):
+        if not (reason := describe_hold(view, service, revision, layout)):
+            return ""
+        old, new = (view.revisions.get(one.revision_id) for one in (service.replica_data, service))
+        return reason if find_volume(old) == find_volume(revision or new) else ""
+
+    return mock.patch.object(left_data, "describe_hold", describe)
+
+
 def play(story: Story, way: type[Swarmctl]) -> list[Step]:
-    with tempfile.TemporaryDirectory() as folder, simulation(story.seed) as sim:
+    with tempfile.TemporaryDirectory() as folder, simulation(story.seed) as sim, _allow_other_volumes():
         client = way(Swarm(sim, story), Path(folder))
         wire = Wire(client.swarm)
         with client.connect(wire.connect if story.is_rough else None):

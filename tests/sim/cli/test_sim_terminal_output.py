@@ -51,8 +51,11 @@ def show(project, monkeypatch):
 
 def test_change_of_two_mounts_takes_at_most_15_lines(project, show):
     volumes = {"config": {}, "data": {}}
-    project.up({"web": {**WEB, "volumes": ["config:/etc/app", "data:/data"]}}, volumes=volumes, **RECOMMENDED)
-    project.write({"web": {**WEB, "volumes": ["./config:/etc/app", "./data:/data"]}}, **RECOMMENDED)
+    cache = {**WEB, "deploy": {"labels": {"swarm-agent.volume-affinity": "prefer"}}}
+    project.up(
+        {"web": {**cache, "volumes": ["config:/etc/app", "data:/data"]}}, volumes=volumes, **RECOMMENDED
+    )
+    project.write({"web": {**cache, "volumes": ["./config:/etc/app", "./data:/data"]}}, **RECOMMENDED)
     assert "TaskTemplate.ContainerSpec.Mounts.[/data]" in project.succeed(PLAN).out
     lines = show(DEPLOY)
     assert "  volumes: data:/data -> ./data:/data" in lines

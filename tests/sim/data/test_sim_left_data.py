@@ -278,12 +278,25 @@ def test_module_refuses_in_advance(site, edit):
     site.apply()
     site.write()
     before = site.cluster.service("shop_db").spec
-    for check_mode in (True, False):
-        result = site.apply(**edit, _ansible_check_mode=check_mode)
+    for check in (True, False):
+        result = site.apply(**edit, check=check)
         assert (result.get("failed"), f"{LABEL}=old" in result["msg"]) == (True, True)
     assert site.cluster.service("shop_db").spec == before
     assert site.apply(**edit, labels={LABEL: "old"})["changed"]
     assert not site.apply(**edit, labels={LABEL: "old"})["changed"]
+
+
+def test_list_of_services_refuses_in_advance(site):
+    def apply(source, **options):
+        mounts = [{"source": source, "target": PG}]
+        entry = {"name": "shop_db", "image": "postgres:17", "mounts": mounts, "resolve_image": "never"}
+        return site.project.apply("swarm_workloads", owner="inventory", services=[entry], **options)
+
+    apply("old")
+    site.write()
+    for check in (True, False):
+        assert f"{LABEL}=old" in apply("typo", check=check)["msg"]
+    assert (site.hold, site.read(), apply("old")["changed"]) == ("", ["rows"], False)
 
 
 def test_requested_rollbacks_are_refused_in_advance(site):

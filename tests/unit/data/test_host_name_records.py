@@ -11,7 +11,10 @@ from tests.unit.data.test_volume_claims import mount
 def test_names_of_data_that_a_service_no_longer_uses_are_deleted(monkeypatch):
     monkeypatch.setattr(controller, "MAX_UNUSED", 1)
     swarm = Swarm()
-    names = {swarm.deploy(mounts=[BIND | {"Source": f"/srv/release-{number}"}])[0] for number in range(5)}
+    names = set()
+    for number in range(5):
+        labels = {"swarm-agent.leave-data": f"/srv/release-{number - 1}"}
+        names.add(swarm.deploy(labels=labels, mounts=[BIND | {"Source": f"/srv/release-{number}"}])[0])
     assert len(names) == 1
     assert sorted(record.data[-1] for record in swarm.records) == ["2", "3", "4"]
 

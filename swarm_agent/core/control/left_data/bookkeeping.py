@@ -75,7 +75,7 @@ def _has_run(task: Task) -> bool:
 
 
 def _has_started(task: Task) -> bool:
-    return task.status.container is not None and task.status.container.has_started
+    return task.status.container is not None and bool(task.status.container.has_started)
 
 
 def _record_run(view: View, service: Service, task: Task) -> ReplicaData | None:

@@ -325,6 +325,7 @@ def test_renamed_volume_gets_a_warning():
         world.is_pinned = False
         service = await world.cluster.api("GET", "/services/db")
         service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"] = "renamed"
+        service["Spec"]["Labels"]["swarm-agent.leave-data"] = "data"
         query = f"version={service['Version']['Index']}"
         response = await world.cluster.api("POST", "/services/db/update", service["Spec"], query=query)
         assert "swarmctl volume restore renamed --backup-of data" in str(response["Warnings"])

@@ -302,13 +302,3 @@ def list_written(spec: ServiceSpec) -> set[str]:
     """Return the volumes and host paths with data."""
     mounts = (*list_mounts(spec.task_template), *list_binds(spec.task_template))
     return {get_first_volume(mount) for mount in mounts if judge_mount(mount)}
-
-
-def describe_unmounted(mount: Mount, *, expires: bool = False) -> str:
-    kept = "is kept for seven days" if expires else "is kept"
-    others = " (each replica has its own)" if get_first_volume(mount) != mount.source else ""
-    return (
-        f"the data of {normalize(mount.target)} is no longer mounted, but {kept} in volume "
-        f"{get_first_volume(mount)}{others}. To continue with that data, mount a volume with "
-        f'name: "{mount.source}" there'
-    )

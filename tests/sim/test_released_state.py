@@ -3,9 +3,10 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from devtools.released import FORMAT_1
-from swarm_agent.core.objects import features
+from swarm_agent.core.objects import data_mounts, features
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.objects.stored.records import Attachment
 from swarm_agent.version import compute_version
@@ -65,6 +66,10 @@ def test_swarm_resumes_with_all_objects_and_containers(release):
         nodes = [node for node in await c.api("GET", "/nodes") if node["Status"]["State"] != "down"]
         assert {node["Description"]["AgentVersion"] for node in nodes} == {compute_version()}
         assert b'"join_port":2400' in (c["w1"].directory / "membership.json").read_bytes()
+
+        for stored in c.store.revisions.all():
+            service = c.store.services.get(stored.service_id)
+            assert stored.data == data_mounts.list_of_revision(service, replace(stored, data=()))
 
         revision = c.service("web").revision_id
         await c.scale("web", 3)

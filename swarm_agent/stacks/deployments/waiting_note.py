@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects import data_mounts
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
+from swarm_agent.data.placement.single_writer import list_awaited
 
 _MAX_SERVICES = 5
 _MAX_PATHS = 3
@@ -31,15 +31,15 @@ def describe_new(view: View, names: Iterable[str], since: int) -> str:
     if not found or len(view.nodes) <= 1:
         return ""
     return (
-        "while the node with its data is unavailable, a replica waits instead of starting empty: "
+        "these services have data, so a replica waits while its node is unavailable: "
         f"{join_names(found, _MAX_SERVICES)}. For caches and read-only mounts, see swarmctl help volumes"
     )
 
 
 def _list_paths(view: View, service: Service) -> list[str]:
-    """Return where the service has local data. A node's report of shared storage leaves it without claims."""
+    """Return the targets of the mounts for which a replica waits. Shared storage has no claims."""
     if defaults.is_job(service.spec) or options_of(service).volume_affinity:
         return []
-    if not slot_volumes.waits_for_data(service) or not view.volume_claims.has("service", service.spec.name):
-        return []
-    return [one.target for one in data_mounts.list_of_service(service) if one.kind == "local"]
+    has_claims, shared = view.volume_claims.has("service", service.spec.name), list_awaited(view, service)
+    data = data_mounts.list_of_service(service)
+    return [one.target for one in data if (has_claims and one.kind == "local") or one.source in shared]

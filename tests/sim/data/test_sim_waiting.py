@@ -353,7 +353,7 @@ def test_a_read_only_mount_releases_a_waiting_task(site, mount):
     assert len(site.list_hosts()) == 1
 
 
-WAITING = "waits instead of starting empty"
+WAITING = "so a replica waits while"
 
 
 def test_the_deployment_that_creates_a_waiting_service_says_so_once(site):

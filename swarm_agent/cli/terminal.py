@@ -19,11 +19,11 @@ _BAR_WIDTH = 18
 _PROSE_WIDTH = 24  # a narrower column of sentences would take too many lines
 _QUOTED = re.compile(r" +\| |.*  # ")
 # A command ends at punctuation, or at a word that continues the sentence.
-_PROGRAM = r"\(?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|sudo|du|restic(?= -))(?= )"
+_PROGRAM = r"[(`]?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|sudo|du|restic(?= -))(?= )"
 _PROSE = r"a|an|and|as|for|has|if|in|is|on|or|that|the|to|which|with|would|asked|says|shows|names|uses"
 _SHELL_WORD = r"""(?:[\w.-]+=)*'[^']*'(?:"'"'[^']*')*\S*"""  # as shlex.quote writes it
-_COMMAND = rf"{_PROGRAM}(?:(?<![,;:.)]) (?!(?:{_PROSE}) |\()(?:{_SHELL_WORD}|\S+))+"
-_WORD = re.compile(rf"\s*(?:{_COMMAND}|-[\w-]+ {_SHELL_WORD}|\S+)")
+_COMMAND = rf"{_PROGRAM}(?:(?<![,;:.)`]) (?!(?:{_PROSE}) |\()(?:{_SHELL_WORD}|\S+))+"
+_WORD = re.compile(rf"\s*(?:{_COMMAND}|(?:-[\w-]+|label) {_SHELL_WORD}|\S+)")
 _live_rows: WeakSet[LiveRows] = WeakSet()
 
 

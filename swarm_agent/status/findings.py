@@ -49,7 +49,7 @@ CODES: Final[dict[str, Code]] = {
     "NODE_DOWN": Code(
         CRITICAL,
         "The node is down; its tasks are rescheduled, or wait for their data",
-        "its tasks are replaced on other nodes, but a task that has written data there waits for it",
+        "its tasks are replaced on other nodes, but a task with data there waits for it",
         "start {node}, or if it runs, check there: systemctl status swarm-agent",
     ),
     "DEPARTURE_STUCK": Code(

@@ -4,9 +4,8 @@ The owner inspects each task once it runs, and again in the step ``check``. Then
 
 1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
    next task would get a new one. A move or adoption is also refused for a mount point on the node.
-   A restore may be urgent, so it ignores the paths that are disposable, ephemeral or excluded from backups.
-   A forced restore, whose plan warns of the loss, also ignores the paths that are named as caches. Any
-   other may be the only copy of a database, and force is also passed for a lost node.
+   A restore may be urgent, so it ignores the paths that are ephemeral or excluded from backups. Force
+   does not waive the rule: any other path may have the only copy of a database.
 2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
 3. All other places are only reported: the task may keep nothing of value there.
 """

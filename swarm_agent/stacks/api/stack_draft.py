@@ -511,7 +511,9 @@ class StackDraft:
         if service.job is not None:
             return
         if there is not None and is_automatic:
-            service = bookkeeping.record_undo(there, service, self._backend.now())
+            stack = self._backend.store.stacks.get(self._name)
+            began = stack.deployments[-1].at if stack else 0
+            service = bookkeeping.record_undo(there, service, self._backend.now(), began)
             self.view.put(service)
         if service.stopped_at:
             self.warnings.append(f"service {service.spec.name} stays stopped")

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import kept_paths
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.left_data import judge
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.objects import features
@@ -41,13 +41,12 @@ def record_tasks(view: View, service: Service, tasks: Iterable[Task]) -> Service
         return service
     ordered = sorted(tasks, key=lambda task: task.created_at)
     data = service.replica_data
-    for task in [one for one in ordered if _has_run(one) or (data is None and _has_started(one))][-1:]:
-        data = _record_run(view, service, task)
-    for task in [one for one in ordered if one.revision_id == service.revision_id and one.status.container][
-        -1:
-    ]:
-        if data and data.revision_id != task.revision_id and (layout := judge.get_layout(task)):
-            data = replace(data, next_revision_id=task.revision_id, next_layout=layout)
+    if ran := (list(filter(_has_run, ordered)) if data else slot_volumes.list_ran(ordered)):
+        data = _record_run(view, service, max(ran, key=lambda task: task.created_at))
+    layouts = [judge.get_layout(one) for one in ordered if one.revision_id == service.revision_id]
+    layout = next(filter(None, reversed(layouts)), None)
+    if data and layout and data.revision_id != service.revision_id:
+        data = replace(data, next_revision_id=service.revision_id, next_layout=layout)
     return service if data == service.replica_data else replace(service, replica_data=data)
 
 
@@ -72,10 +71,6 @@ def record_idle(view: View, service: Service) -> Service:
 
 def _has_run(task: Task) -> bool:
     return bool(task.status.started_at) or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
-
-
-def _has_started(task: Task) -> bool:
-    return task.status.container is not None and bool(task.status.container.has_started)
 
 
 def _record_run(view: View, service: Service, task: Task) -> ReplicaData | None:
@@ -164,10 +159,14 @@ def prepare_rollback(service: Service, earlier: ServiceSpec) -> ServiceSpec:
     return copy_confirmation(earlier, None if is_spent else service.spec)
 
 
-def record_undo(failed: Service, restored: Service, now: int) -> Service:
-    """Return a service as it is stored after an automatic rollback."""
+def record_undo(failed: Service, restored: Service, now: int, began: int = 0) -> Service:
+    """Return a service as it is stored after an automatic rollback.
+
+    ``began``: when the failed deployment did. Its rollback may also undo earlier ones, whose data is in use.
+    """
     data = failed.replica_data
-    if data is not None and data.earlier and data.revision_id == failed.revision_id != restored.revision_id:
+    is_confirmed = data is not None and data.since >= began and data.revision_id == failed.revision_id
+    if data and data.earlier and is_confirmed and failed.revision_id != restored.revision_id:
         data = replace(data.earlier, since=now)
     data = data and replace(data, spent="", held_template=None)
     restored = replace(restored, spec=copy_confirmation(restored.spec, None), replica_data=data)

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from swarm_agent.core.control.left_data import judge
+from swarm_agent.core.control.left_data import bookkeeping, judge
 from swarm_agent.core.objects.databases.undeclared import build_layout
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.kept_volumes import build_name, list_unmounted_paths
@@ -188,3 +188,12 @@ def test_command_copies_the_data_but_overwrites_none(tmp_path, monkeypatch, kind
     new_file.write_text("newer rows")
     assert subprocess.run(command, check=False).returncode == 1
     assert new_file.read_text() == "newer rows"
+
+
+@pytest.mark.parametrize(("began", "revision_id"), [(5, "1"), (6, "2")])
+def test_automatic_rollback_leaves_only_the_data_of_the_failed_deployment(began, revision_id):
+    data = ReplicaData(revision_id="2", since=5, earlier=ReplicaData(revision_id="1", since=1))
+    spec = ServiceSpec(name="db", labels={LEAVE_DATA: "aa"})
+    failed, target = (Service(id="s", spec=spec, revision_id=one, replica_data=data) for one in "21")
+    restored = bookkeeping.record_undo(failed, target, 9, began)
+    assert (restored.replica_data.revision_id, restored.spec.labels) == (revision_id, {})

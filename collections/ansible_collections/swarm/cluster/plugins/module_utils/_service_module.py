@@ -173,7 +173,11 @@ class ServiceModule:
 
     def present(self) -> Json:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
-            if set(self.params["resume"]) - {"changes", "log", "upgrading"} != {"id", "stale", "revision"}:
+            if set(self.params["resume"]) - {"changes", "is_new", "log", "upgrading"} != {
+                "id",
+                "stale",
+                "revision",
+            }:
                 raise Invalid("resume", "must be a value that an earlier run of this module has returned")
             return self.wait(
                 self.params["resume"],

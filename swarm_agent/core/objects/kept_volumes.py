@@ -260,30 +260,6 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     return add_kept(earlier, kept) if kept else earlier
 
 
-def list_warnings(service: Service) -> list[str]:
-    """Name the kept volumes that two tasks would write at once, unless the previous spec did so too."""
-
-    def complete(spec: ServiceSpec) -> ServiceSpec:
-        paths = list_unkept(spec.labels, spec.task_template, service.image_paths)
-        return complete_spec(replace(service, spec=spec, kept_paths=tuple(paths)))
-
-    previous = service.previous_spec
-    before, after = previous and complete(previous), complete(service.spec)
-    old = list_kept(before.name, before.task_template) if before else {}
-    new = list_kept(after.name, after.task_template)
-    was_overlapping = before is not None and _starts_first(before)
-    shared = new.keys() - (old.keys() if was_overlapping else set()) if _starts_first(after) else ()
-    return [
-        f"with the order start-first, the old and the new task write to {path} at once: "
-        f"use stop-first, or list the path in {PREFIX}ephemeral-volumes"
-        for path in sorted(shared)
-    ]
-
-
-def _starts_first(spec: ServiceSpec) -> bool:
-    return spec.update_config is not None and spec.update_config.order == "start-first"
-
-
 def list_unmounted(before: ServiceSpec, after: Iterable[ServiceSpec]) -> dict[str, Mount]:
     """Return, by path, the kept volumes of ``before`` that none of these services mounts."""
     kept = list_kept(before.name, before.task_template)

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.changes import AcceptedService
+from swarm_agent.core.control.scheduler.start_order import START_FIRST, choose_order
 from swarm_agent.core.control.tasks import get_mounts
-from swarm_agent.core.objects import kept_volumes, volumes
+from swarm_agent.core.objects import volumes
+from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
@@ -95,10 +97,21 @@ def _defines_volume(mount: Mount) -> bool:
 
 
 def list_change_warnings(view: View, accepted: AcceptedService) -> list[str]:
-    service = accepted.service
-    if not kept_paths.keeps_volumes(view, service):
-        return list_warnings(view, service)
-    return list_warnings(view, service) + kept_volumes.list_warnings(service)
+    """Add the kept volumes that two tasks would write at once, unless the previous spec did so too."""
+    service, previous = accepted.service, accepted.service.previous_spec
+    known = list_overlaps(kept_paths.record(view, replace(service, spec=previous))) if previous else []
+    return list_warnings(view, service) + [text for text in list_overlaps(service) if text not in known]
+
+
+def list_overlaps(service: Service) -> list[str]:
+    """Name the kept volumes that an update gives to two tasks, which Docker Swarm would give one each."""
+    if not service.kept_paths or choose_order(service) != START_FIRST:
+        return []
+    return [
+        f"with the order start-first, the old and the new task write to {path} at once: use stop-first, or "
+        f"list the path in {PREFIX}ephemeral-volumes"
+        for path in service.kept_paths
+    ]
 
 
 def list_warnings(view: View, service: Service) -> list[str]:

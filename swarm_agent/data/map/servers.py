@@ -162,13 +162,11 @@ def describe_split(view: View, service: Service, task: Task) -> str:
     """
     if not has_one_server(service) or has_own_copies(service) or has_run(view, task):
         return ""
-    slots = group_by_slot(view.tasks.by("service", service.id)).values()
-    placed = [
-        slot for slot in slots if any(live(one) and (one.node_id or has_run(view, one)) for one in slot)
-    ]
-    if len(placed) != 1 or not has_run(view, placed[0][0]):
+    used = list_used_slots(view, service)
+    placed = {one.slot for one in view.tasks.by("service", service.id) if live(one) and one.node_id}
+    if len(used) != 1 or placed - used:
         return ""
-    first = f"{service.spec.name}.{placed[0][0].slot}"
+    first = f"{service.spec.name}.{min(used)}"
     return f"its database is in a volume of {first}, and a second server would start empty: {ONE_REPLICA}"
 
 
@@ -201,6 +199,13 @@ def list_owners(view: View, service: Service, directories: Collection[ServerDire
 def _has_claim(view: View, service: Service, other: VolumeClaim) -> bool:
     own = view.volume_claims.by("service", service.spec.name)
     return any((one.volume, one.current.node_id) == (other.volume, other.current.node_id) for one in own)
+
+
+def list_used_slots(view: View, service: Service) -> set[int]:
+    """Return the slots that have a copy of their own, also those that were scaled away and would return."""
+    slots = group_by_slot(view.tasks.by("service", service.id)).values()
+    ran = {slot[0].slot for slot in slots if slot_volumes.list_ran(slot)}
+    return ran | {claim.slot for claim in view.volume_claims.by("service", service.spec.name)}
 
 
 def has_run(view: View, task: Task) -> bool:

@@ -101,6 +101,8 @@ def _describe_replicas(view: View, service: Service) -> str:
     if servers.has_own_copies(service):
         return ""
     places = {use.node.id for use in servers.list_copies(view, common) if use.task.service_id == service.id}
+    # A slot that was scaled away returns to its copy.
+    places |= {claim.current.node_id for claim in view.volume_claims.by("service", service.spec.name)}
     is_together = len(places) == 1 or (not places and homes.is_member(view, service))
     return f"{cause}: {servers.ONE_REPLICA}" if is_together or 0 < len(nodes) < count else ""
 

@@ -10,8 +10,10 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements, options_of
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.kept_volumes import AFFINITY, has_kept_name
+from swarm_agent.core.control.tasks import get_mounts, lost_node
+from swarm_agent.core.objects.kept_volumes import AFFINITY, has_kept_name, is_added
+from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.volumes import describe_data, find_details, is_directory
 from swarm_agent.core.store import View
@@ -64,8 +66,15 @@ def _format_declarations(view: View, claim: VolumeClaim) -> str:
         return ""
     text = f"; if the service is only a cache, give it the label {AFFINITY}=prefer"
     if has_kept_name(claim.service, claim.volume):
-        return text
+        mount = get_mounts(view, slot_volumes.sketch_task(service, claim.slot)).get(claim.volume)
+        return text + (_format_ephemeral(mount) if mount and is_added(mount) else "")
     return f"{text}; if it only reads these files, mount them read-only (:ro)"
+
+
+def _format_ephemeral(mount: Mount) -> str:
+    """The spec does not name this volume, and on Docker Swarm each task would get an empty one."""
+    label = shlex.quote(f"{PREFIX}ephemeral-volumes={mount.target}")
+    return f"; if each task can start with an empty {mount.target}, which this volume keeps, give it {label}"
 
 
 def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable[Node]) -> str:

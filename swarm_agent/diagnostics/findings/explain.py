@@ -239,7 +239,7 @@ def _service(view: View, service: Service, state: ServiceState, tasks: list[Task
             out.append(failure)
     out += held_ingress(view, service)
     out += first_health.list_notes(view, service)
-    out += volumes.list_warnings(view, service)
+    out += volumes.list_warnings(view, service) + volumes.list_overlaps(service)
     out += managed_volumes.list_notes(view, service, now)
     alive = [t for t in tasks if at_work(t)]
     if defaults.is_job(service.spec):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService
 from swarm_agent.core.control.orchestrator import global_
 from swarm_agent.core.control.orchestrator.update_progress import PAUSED, Rules
@@ -15,13 +16,14 @@ from swarm_agent.core.control.scheduler.capacity import CapacityForecast
 from swarm_agent.core.control.scheduler.feasibility import static_refusal
 from swarm_agent.core.control.scheduler.rejections import ADDRESS
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
-from swarm_agent.core.control.tasks import at_work, live
+from swarm_agent.core.control.tasks import at_work, get_mounts, live
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
-from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task, VolumeClaim
+from swarm_agent.core.objects.volumes import describe_data
 from swarm_agent.core.store import View
-from swarm_agent.data.map import data_map, task_data
+from swarm_agent.data.map import task_data
 
 _MAX_NEW = 5000  # new slots that are simulated, because this runs on the main loop
 _ADVICE = "Use order stop-first, or add capacity"
@@ -115,6 +117,10 @@ class _Rollout:
         scarce = any(free <= defaults.replicas(spec) for free in forecast.free_addresses.values())
         if scarce or preferences.max_replicas or preferences.apart_hard:
             return False
+        own = self._view.volume_claims.by("service", spec.name)
+        holders = filter(None, (self._usage.rows.get(claim.current.node_id) for claim in own))
+        if any(static_refusal(required, node) for node in holders):
+            return False
         return not all(map(forecast.check, self._open))
 
     def _sort_slots(self) -> None:
@@ -205,18 +211,26 @@ class _Rollout:
         return None
 
     def _get_bound_node(self, key: int | str) -> Node | None:
-        """Return the only node for a slot: its own in global modes, or a suitable one that has its data."""
+        """Return the only node for a slot: its own in global modes, or the one that has its data."""
         if isinstance(key, str):
             return self._usage.rows.get(key)
-        if options(self.service.spec.labels).volume_affinity == "ignore":
+        claim = self._find_claim(key)
+        return claim and self._usage.rows[task_data.locate_claim(self._view, claim)]
+
+    def _find_claim(self, slot: int) -> VolumeClaim | None:
+        """Return the claim that binds a slot to an available node. A cache leaves an unsuitable one."""
+        view, service = self._view, self.service
+        if options(service.spec.labels).volume_affinity == "ignore":
             return None
-        view, mounts = self._view, data_map.resolve_slot(self.service, key).mounts
-        own = (c for c in view.volume_claims.by("slot", (self.service.spec.name, key)) if c.volume in mounts)
-        nodes = filter(None, (self._usage.rows.get(task_data.locate_claim(view, claim)) for claim in own))
-        required = self._forecast.requirements
-        return next(
-            (node for node in nodes if takes_tasks(node) and not static_refusal(required, node)), None
-        )
+        mounts = get_mounts(view, slot_volumes.sketch_task(service, slot))
+        for claim in view.volume_claims.by("slot", (service.spec.name, slot)):
+            node = self._usage.rows.get(task_data.locate_claim(view, claim))
+            if claim.volume not in mounts or node is None or not takes_tasks(node):
+                continue
+            waits = slot_volumes.waits_for_data(service, mounts[claim.volume])
+            if waits or not static_refusal(self._forecast.requirements, node):
+                return claim
+        return None
 
     def _check(self, node: Node) -> str:
         code = self._forecast.check(node)
@@ -246,7 +260,10 @@ class _Rollout:
 
     def _describe_refusals(self, key: int | str) -> str:
         bound = self._get_bound_node(key)
-        return self._forecast.describe_refusals([bound] if bound else self._usage.rows.values())
+        reasons = self._forecast.describe_refusals([bound] if bound else self._usage.rows.values())
+        if bound and isinstance(key, int) and (claim := self._find_claim(key)):
+            return f"{reasons}; {describe_data(claim.volume)} is on node {bound.description.hostname}"
+        return reasons
 
 
 def _has_tasks(view: View, service_id: str) -> bool:

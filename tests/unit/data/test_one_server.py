@@ -128,6 +128,24 @@ def test_sql_server_with_a_kept_volume_gets_no_empty_second_server(image, first,
     assert len(cluster.running(db)) == running
 
 
+@pytest.mark.parametrize("is_kept", [True, False])
+@pytest.mark.parametrize(("counts", "is_refused"), [((1, 0), True), ((3, 1), False), ((3, 0), False)])
+def test_scaling_up_is_refused_exactly_if_a_replica_would_not_start(is_kept, counts, is_refused):
+    def build(replicas):
+        return a_spec(replicas, "postgres:17", name="db") if is_kept else database(replicas)
+
+    cluster, db = start(build(counts[0]))
+    if is_kept:
+        cluster.write(replace(cluster.service(db), kept_paths=(PGDATA,), image_paths=(PGDATA,)))
+        cluster.advance(10)
+    cluster.update(db, build(counts[1]))
+    cluster.advance(60)
+    assert bool(declare(cluster, build(2))) is is_refused
+    cluster.update(db, build(2))
+    cluster.advance(60)
+    assert len(cluster.running(db)) == 2 - is_refused
+
+
 def test_added_replica_waits_after_a_scaling_to_zero():
     cluster, db = start(database())
     nodes = list_nodes(cluster)

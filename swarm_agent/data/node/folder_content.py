@@ -53,7 +53,8 @@ def read_tree(root: Path, mount_points: Collection[str], limit: ContentSummary |
     The empty files and the folders that a runtime creates for ``mount_points`` are left out.
     """
     made = {str(one) for point in map(Path, mount_points) for one in (point, *point.parents)}
-    tree, size = {}, 0
+    tree: Tree = {}
+    size = 0
     for found in _walk(root, lambda _: True):
         if found.path in made and not (found.size or stat.S_ISLNK(found.status.st_mode)):
             continue

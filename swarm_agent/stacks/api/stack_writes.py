@@ -161,7 +161,8 @@ async def remove(backend: Leader, command: RemoveStack) -> Response:
     name = command.name
     while True:
         store = backend.store
-        services = list_members(store, Service, name)  # with its one-off tasks
+        # with its one-off tasks
+        services = [one for one in list_members(store, Service, name) if isinstance(one, Service)]
         others = [row for kind in (Secret, Config, Network) for row in list_of_stack(store, kind, name)]
         stack = store.stacks.get(name)
         if not services and not others and stack is None:
@@ -170,7 +171,8 @@ async def remove(backend: Leader, command: RemoveStack) -> Response:
         for service in services:
             view.delete(service)
         writes: list[Put | Delete] = [Delete("service", service.id, service.version) for service in services]
-        gone, kept = [*services], []
+        gone: list[Service | Secret | Config | Network] = [*services]
+        kept = []
         for row in others:
             try:
                 writes += (

@@ -1,11 +1,17 @@
 """Only a command deletes a volume. Removals and the doctor name those that no service mounts any more."""
 
+import asyncio
 import json
 
+import msgspec
 import pytest
 
+from devtools.released import LAST_0_13
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.rpc.messages import Down, RemovedServices
 from tests.lib.fake_engine import Program
+from tests.lib.released_state import load_fixture, resume_swarm
+from tests.lib.sim_cluster import simulation
 from tests.lib.sim_project import open_project
 
 KEPT = kept_volumes.build_name("shop_db", "/data", is_global=True) + "_1"
@@ -114,3 +120,28 @@ def test_several_volumes_are_deleted_unless_one_is_refused(project):
 def test_removal_with_the_volumes_claims_to_leave_none(project):
     deploy(project, SERVICES)
     assert "warning" not in project.succeed("stack rm --volumes --yes shop").err
+
+
+def test_volume_that_was_expiring_in_0_13_stays_and_is_listed():
+    fixture = load_fixture(LAST_0_13)
+    (name,) = (one["Name"] for one in fixture["volumes"] if any("Expiry" in copy for copy in one["Copies"]))
+
+    async def story(cluster):
+        await resume_swarm(cluster, fixture)
+        await asyncio.sleep(30)
+        volume = await cluster.api("GET", f"/swarm-agent/volumes/{name}")
+        assert (volume["Unmounted"], [copy["Origin"]["SetAside"] for copy in volume["Copies"]]) == (
+            True,
+            [True],
+        )
+        reported = (one for node in cluster.store.nodes.all() for one in node.description.anonymous_volumes)
+        assert [one.expires_at for one in reported if one.name == name] == [0]
+
+    with simulation(2) as sim:
+        sim.run(story(sim.cluster))
+
+
+def test_node_takes_only_the_removed_services_from_an_order_of_0_13():
+    order = msgspec.to_builtins(RemovedServices(("id",))) | {"expiring": ["volume"]}
+    assert "expiry" in order.values()
+    assert msgspec.convert(order, Down) == RemovedServices(("id",))

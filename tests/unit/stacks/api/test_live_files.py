@@ -114,7 +114,7 @@ def test_build_output_is_no_longer_questioned_once_it_is_read_only(run):
         await start_and_survey(shop)
         (shop.folder / "data/app-1.js").rename(shop.folder / "data/app-2.js")
         assert "mount it with :ro instead" in await shop.ctl("plan", "shop")
-        declare(shop, mount="./data:/data:ro")
+        declare(shop, mount="./data:/data:ro", more=test_relative_mounts.leave("shop_dir.data.Files"))
         assert "service shop_web updated" in await shop.deploy()
         (shop.folder / "data/app-2.js").rename(shop.folder / "data/app-3.js")
         assert "warning" not in await shop.ctl("plan", "shop")

@@ -348,7 +348,7 @@ def test_service_stays_if_an_anonymous_volume_would_or_might_be_deleted(lists):
     lists.is_engine_reachable = True
     result = lists.converge(services=[], prune=True)
     assert result["changes"] == ["remove service named"]
-    assert "its anonymous volume at /data on m1 would be deleted" in result["warnings"][0]
+    assert "its anonymous volume at /data on m1 would be deleted" in result["warnings"][-1]
     assert lists.converge(services=[{"name": "web", "state": "absent"}])["changes"] == ["remove service web"]
 
 
@@ -366,6 +366,19 @@ def test_what_leaves_a_stack_is_pruned(lists):
         "remove network shop_default",
     ]
     assert lists.call("GET", "/swarm-agent/stacks") == []
+
+
+@pytest.mark.parametrize(
+    "after",
+    [[], [{"name": "old", "state": "absent"}], [service("new", publish=[PORT])]],
+    ids=["pruned", "absent", "replaced"],
+)
+def test_removed_service_names_the_volume_that_it_leaves(lists, after):
+    data = [{"type": "volume", "source": "rows", "target": "/data"}]
+    lists.converge(services=[service("old", mounts=data, publish=[PORT])])
+    for check in (True, False):
+        warnings = lists.run(services=after, prune=True, check=check)["warnings"]
+        assert sum("volume rows on m1" in one for one in warnings) == 1, warnings
 
 
 def test_renamed_service_takes_over_its_port(lists):

@@ -433,7 +433,7 @@ class MountResolver:
         subject = "and one more such mount tie their" if len(others) == 1 else subject
         advice = f"List live data under {DATA_KEY}, or add :ro if nothing is written"
         self._notes.append(
-            first.describe(f"{subject} services to one node once a task changes the files. {advice}")
+            first.describe(f"{subject} services to one node. {advice}")
         )
 
     def _list_former(self, path: MountedPath) -> list[str]:

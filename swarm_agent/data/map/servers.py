@@ -184,7 +184,7 @@ def list_owners(view: View, service: Service, directories: Collection[ServerDire
     That service owns a copy as long as it exists and opens it, even if it is stopped or has no replica.
     """
     others = (view.services.get(id_) for id_ in _list_service_ids(view, directories) if id_ != service.id)
-    found = []
+    found: list[DirectoryUse] = []
     for other in filter(None, others):
         for claim in view.volume_claims.by("service", other.spec.name):
             if claim.current.deleted or _has_claim(view, service, claim):

@@ -215,7 +215,7 @@ class _Rollout:
         if isinstance(key, str):
             return self._usage.rows.get(key)
         claim = self._find_claim(key)
-        return claim and self._usage.rows[task_data.locate_claim(self._view, claim)]
+        return self._usage.rows[task_data.locate_claim(self._view, claim)] if claim else None
 
     def _find_claim(self, slot: int) -> VolumeClaim | None:
         """Return the claim that binds a slot to an available node. A cache leaves an unsuitable one."""

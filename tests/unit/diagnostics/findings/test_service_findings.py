@@ -135,7 +135,7 @@ def test_paused_update_without_a_running_task_claims_none(c):
 def test_down_node_warns_that_a_task_may_wait_for_its_volume(c):
     c.set_node("n1", state=NodeState.DOWN)
     c.settle()
-    assert "a task that has written data there waits for it" in find(c)["NODE_DOWN"].means
+    assert "a task with data there waits for it" in find(c)["NODE_DOWN"].means
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ _PROGRAM = r"[(`]?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|s
 _PROSE = r"a|an|and|as|for|has|if|in|is|on|or|that|the|to|which|with|would|asked|says|shows|names|uses"
 _SHELL_WORD = r"""(?:[\w.-]+=)*'[^']*'(?:"'"'[^']*')*\S*"""  # as shlex.quote writes it
 _COMMAND = rf"{_PROGRAM}(?:(?<![,;:.)`]) (?!(?:{_PROSE}) |\()(?:{_SHELL_WORD}|\S+))+"
-_WORD = re.compile(rf"\s*(?:{_COMMAND}|(?:-[\w-]+|label) {_SHELL_WORD}|\S+)")
+_WORD = re.compile(rf"\s*(?:{_COMMAND}|(?:-[\w-]+ |(?='swarm-agent\.)){_SHELL_WORD}|\S+)")
 _live_rows: WeakSet[LiveRows] = WeakSet()
 
 

@@ -33,7 +33,7 @@ def test_bar_shows_the_completed_share(capsys):
         ),
         ("run docker rm '/it'\"'\"'s a, b' now.", ["run", "  docker rm '/it'\"'\"'s a, b' now."]),
         ("run `sudo sh -c 'ls a && ls b'` there", ["run", "  `sudo sh -c 'ls a && ls b'`", "  there"]),
-        ("or give it the label 'a=/b c'", ["or give it the", "  label 'a=/b c'"]),
+        ("set 'swarm-agent.a=/b c'", ["set", "  'swarm-agent.a=/b c'"]),
         ("or else pass -c 'my own.yml'", ["or else pass", "  -c 'my own.yml'"]),
         ("docker ps and then wait for it", ["docker ps and then", "  wait for it"]),
         ("    | a log line stays as it is", ["    | a log line stays as it is"]),

@@ -89,11 +89,13 @@ def _list_replaced(before: ReplicaMounts, after: ReplicaMounts) -> _Found:
 def _list_unmounted(before: ReplicaMounts, after: ReplicaMounts) -> _Found:
     sources = {mount.source for mount in after.mounts.values()}
     dropped, added = _compare_images(before.layout, after.layout)
-    successors = [after.locate(path) for path in sorted(added & after.kept - before.kept)]
+    # Nodes still mount the volumes of earlier images, so a successor need not be new.
+    successors = [after.locate(path) for path in sorted((added & after.data) - (before.data - before.kept))]
+    moved = {one.source for one in successors if one}
     for path in before.kept:
-        if before.mounts[path].source not in sources:
+        if (source := before.mounts[path].source) not in sources:
             yield path, None
-        elif path in dropped and path in after.kept and successors:
+        elif path in dropped and path in after.kept and successors and source not in moved:
             yield path, None if successors[1:] else successors[0]
 
 

@@ -65,9 +65,9 @@ def folder(name):
     return Mount(type="volume", source="aa", target="/data", volume_options=VolumeOptions(subpath=name))
 
 
-def describe(before, after, labels=None, earlier_labels=None, spent=""):
+def describe(before, after, labels=None, earlier_labels=None, spent="", former_paths=()):
     old, new = (build_layout(one, CONFIGS[one.container_spec.image]) for one in (before, after))
-    paths = tuple(list_unmounted_paths(before, old.volumes or old.directories))
+    paths = tuple(list_unmounted_paths(before, (*(old.volumes or old.directories), *former_paths)))
     data = ReplicaData(
         revision_id="1", since=0, labels=earlier_labels or {}, image_paths=paths, layout=old, spent=spent
     )
@@ -105,6 +105,7 @@ def list_left(*arguments, **more):
         (run("wiki"), run("wiki", Mount(type="tmpfs", target="/data")), [KEPT]),
         (run("wiki", "aa:/data"), run("wiki"), ["aa"]),
         (run("wiki"), run("wiki:moved"), [KEPT]),
+        (run("wiki"), run("wiki:moved", "aa:/wiki"), [KEPT]),
         (run("redis", "aa:/data"), run("redis"), ["aa"]),
         (run("redis", "aa:/data"), run("redis", "aa:/data", args=("--dir", "/other")), ["aa"]),
         (run("postgres:17", f"aa:{PG}"), run("postgres:18", f"aa:{PG}"), ["aa"]),
@@ -121,6 +122,7 @@ def list_left(*arguments, **more):
         (run("app", "aa_1:/data"), run("app", "aa_{{.Task.Slot}}:/data"), []),
         (run("app", nfs("aa", ":/one")), run("app", nfs("bb", ":/one")), []),
         (run("wiki"), run("wiki", f"{KEPT}:/data"), []),
+        (run("wiki"), run("wiki:moved", f"{KEPT}:/wiki"), []),
         (run("wiki"), run("wiki:more"), []),
         (run("wiki"), run("app"), []),
         (run("redis"), run("redis", args=("--save", "")), []),
@@ -136,6 +138,10 @@ def test_change_is_held_until_the_label_names_what_it_leaves(before, after, left
         assert describe(before, after, {LEAVE_DATA: value}) == ""
         assert list_left(before, after, {LEAVE_DATA: "other"}) == left
         assert list_left(before, after, {LEAVE_DATA: value}, spent=value) == left
+
+
+def test_return_to_an_image_whose_volume_is_still_mounted_is_held():
+    assert list_left(run("wiki"), run("wiki:moved"), former_paths=("/wiki",)) == [KEPT]
 
 
 def test_label_has_to_name_every_volume():

@@ -844,6 +844,9 @@ def _inspect(container: Container) -> dict[str, Any]:
     }
     inherited = ["Volumes", "WorkingDir", *(() if config["Entrypoint"] else ("Entrypoint", "Cmd"))]
     config |= {key: container.body.get(key) or container.image_config.get(key) for key in inherited}
+    own = {line.partition("=")[0] for line in config["Env"] or ()}
+    of_image = [one for one in container.image_config.get("Env") or () if one.partition("=")[0] not in own]
+    config["Env"] = [*(config["Env"] or ()), *of_image] if of_image else config["Env"]
     mounts = container.list_mounts()
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {

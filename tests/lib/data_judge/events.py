@@ -4,27 +4,19 @@ from __future__ import annotations
 
 import re
 
-from tests.lib.data_judge import faults
+from tests.lib.data_judge import faults, rules
 from tests.lib.data_judge.clients import GRACE_S, INTERVAL_S, SiteClient
+from tests.lib.data_judge.database import FIRST_START_S, is_path
+from tests.lib.data_judge.disturbances import NOTICE_S, disturb, kill_containers, repair_host
+from tests.lib.data_judge.edits import Editor
 from tests.lib.data_judge.images import MissingImage
-from tests.lib.data_judge.layout import DATABASE, DUPLICATE, NAME, is_path
+from tests.lib.data_judge.inventory import check_inventory
+from tests.lib.data_judge.layout import DUPLICATE, NAME, SINGLE
 from tests.lib.data_judge.operator import ROUNDS, Operator
-from tests.lib.data_judge.promises import (
-    ADVICE,
-    AVAILABLE,
-    FORECAST,
-    LATE_S,
-    PLAN,
-    RETURNS,
-    STAYS,
-    WAY_ON,
-    Promises,
-    parse_failover_time,
-)
+from tests.lib.data_judge.promises import LATE_S, Promises, parse_failover_time
 from tests.lib.data_judge.site import JudgedSite
 from tests.lib.data_judge.stories import HARMLESS, PATH, Event
 
-NOTICE_S = 26  # for an election, the missed heartbeats and the doctor's next pass
 START_S = 40
 OUTAGE_S = 90  # of a site without labels, so that a wait with a time limit would end
 # The findings that advise repairing a reachable host.
@@ -32,10 +24,6 @@ REPAIRS = (
     *("ENGINE_AWAY", "ENGINE_DISK_FULL", "ENGINE_FAILING", "VOLUME_POOL_UNUSABLE"),
     *("NODE_FULL", "NAMES_AWAY", "ADDRESS_LOST"),
 )
-
-
-class StoryEnded(Exception):
-    """A broken promise has left the site in a state in which no event can begin."""
 
 
 class Player:
@@ -46,18 +34,24 @@ class Player:
         self._is_settled = False  # the standbys have had the time to catch up
         self._missing: MissingImage | None = None
 
+    @property
+    def _database(self) -> str:
+        return self.site.layout.database.service
+
     def play(self) -> None:
         for event in (Event("start"), *self.story.events):
             self.operator = Operator(self.site)
             self.promises = Promises(self.site, self.operator, self._broken)
-            self.promises.fault = event.verb
+            self.promises.fault, self.ledger.is_attended = event.verb, False
             host = self._host = self._choose_host(event)
             self._shut_down: set[str] = set()  # the volumes whose owner has done so beside a current standby
             self.site.note(f"== {event}, on {host}")
             getattr(self, f"_play_{event.verb}", self._play_fault)(event, host)
             self._previous = host if event.verb not in ("start", "deploy") else self._previous
             self._recover(START_S)
-            self._insist(not self.site.list_down(), RETURNS, f"{self.site.list_down()} are down")
+            self.promises.insist(
+                not self.site.list_down(), rules.RETURNS, f"{self.site.list_down()} are down"
+            )
             self._is_settled = not event.is_hasty
             if self._is_settled:
                 self._settle()
@@ -74,11 +68,6 @@ class Player:
                 break
             ledger.required.update(*(ledger.wanted[name] for name in self.site.list_data()))
             self.promises.check_ledger()
-
-    def _insist(self, condition: object, promise: str, evidence: object) -> None:
-        self.promises.require(condition, promise, evidence)
-        if not condition:
-            raise StoryEnded
 
     def _choose_host(self, event: Event) -> str:
         name, working = self._choose_data(event), self.site.list_working()
@@ -104,6 +93,7 @@ class Player:
         """Let the standbys catch up."""
         self.site.sleep(INTERVAL_S + 3 if self.story.failover else 3)
         self.promises.check_ledger()
+        check_inventory(self.site, self.promises)
 
     def _list_recoverable(self) -> list[str]:
         """Return the services that are down, although a working place has some of their data."""
@@ -122,27 +112,70 @@ class Player:
                 break
             patience_s = 10
         down = self._list_recoverable() if must_return else []
-        self.promises.require(not down, RETURNS, f"{down} are down beside a usable copy")
+        self.promises.require(not down, rules.RETURNS, f"{down} are down beside a usable copy")
         self.promises.check_ledger()
 
     def _deploy(self, replicas: int = 1, client: str = "") -> None:
         result = self.site.deploy(replicas, client)
         if not result.is_ok and self.operator.follow(result.text):
             result = self.site.deploy(replicas, client)
-        self._insist(result.is_ok, RETURNS, f"a deployment is refused: {result.text}")
+        self.promises.insist(result.is_ok, rules.RETURNS, f"a deployment is refused: {result.text}")
 
     def _play_start(self, _event: Event, _host: str) -> None:
         for mount in self.story.mounts:
             self.site.toggle(mount)
         paused = self.site.list_managers() if self.story.has_workers else []
         self.site.set_availability(paused, "pause")
+        first = self.story.first_start
+        self.ledger.is_blank = first == "import"
+        self.site.releases[self._database] = int(first in ("", "import"))
         self._deploy()
         self.site.wait(lambda: not self.site.list_down(), START_S)
         self.site.sleep(3)
         self.site.set_availability(paused, "active")
+        if first:
+            self._interrupt_first_start(first, self.ledger.places[self._name_data("data")])
         for name in self.site.list_data() if self.story.has_backups else ():
             if not is_path(name):
                 self.site.run(f"volume backup {name}")
+
+    def _interrupt_first_start(self, kind: str, host: str) -> None:
+        """Except before an import, the database has acknowledged writes but is not healthy yet."""
+        if kind == "import":
+            self._play_import(Event(kind, meanwhile="drain"), host)
+            return
+        if kind == "edit":
+            self._play_edit(Event(kind, edit="source"), host)
+        with disturb(self.site, self.promises, "" if kind in ("update", "edit") else kind, host):
+            self._play_update(Event("update"), host)
+        image = self.site.name_image(self._database)
+        self.site.wait(lambda: self._list_images() == [image], FIRST_START_S + START_S)
+
+    def _list_images(self) -> list[str]:
+        hosts = self.site.list_working()
+        return [
+            one.body["Image"] for host in hosts for one in self.site.list_containers(self._database, host)
+        ]
+
+    def _play_edit(self, event: Event, _host: str) -> None:
+        Editor(self.promises).edit(event)
+
+    def _play_rename(self, _event: Event, _host: str) -> None:
+        Editor(self.promises).rename()
+
+    def _play_import(self, event: Event, host: str) -> None:
+        """Write to the data of the stopped database. Its next task has to see that."""
+        site, client = self.site, SiteClient(self.site, self.story.client)
+        result = client.switch(is_on=False)
+        is_stopped = result.is_ok and site.wait(lambda: not self._list_images(), START_S)
+        self.promises.insist(is_stopped, rules.PLAN, f"the database is not stopped: {result.text}")
+        site.sleep(4)
+        site.act(self.ledger.import_row, self._name_data("data"))
+        self.ledger.is_blank = False
+        with disturb(site, self.promises, event.meanwhile, host):
+            result = client.switch(is_on=True)
+            self.promises.insist(result.is_ok, rules.RETURNS, f"a start is refused: {result.text}")
+            site.sleep(12)
 
     def _play_deploy(self, event: Event, _host: str) -> None:
         self.site.toggle(event.mount)
@@ -151,7 +184,7 @@ class Player:
         self.site.sleep(4)
 
     def _play_update(self, _event: Event, _host: str) -> None:
-        self.site.releases[DATABASE] += 1
+        self.site.releases[self._database] += 1
         self._deploy()
         self.site.sleep(8)
 
@@ -162,37 +195,25 @@ class Player:
         self.site.sleep(8)
 
     def _play_kill(self, _event: Event, host: str) -> None:
-        engine = self.cluster[host].engine
-        for container in engine.running():
-            self.site.act(engine.fail, container, 137)
-        self.site.sleep(8)
+        kill_containers(self.site, host)
 
     def _play_scale(self, event: Event, host: str) -> None:
         """Scale the database and return to one replica. Only a second server or writer may be refused."""
         site, client = self.site, SiteClient(self.site, self.story.client)
         if event.replicas:
-            self.ledger.first_slot = site.list_containers(DATABASE, host)[0].name.split(".")[1]
+            self.ledger.first_slot = site.list_containers(self._database, host)[0].name.split(".")[1]
         result = client.scale(event.replicas)
         may_refuse = event.replicas and (self.story.server or self.story.has_labels)
-        self._insist(result.is_ok or may_refuse, RETURNS, f"a scaling is refused: {result.text}")
+        self.promises.insist(
+            result.is_ok or may_refuse, rules.RETURNS, f"a scaling is refused: {result.text}"
+        )
         site.sleep(15)
-        if event.meanwhile == "power_cut":
-            self.ledger.broken.add(host)
-            site.sim.run(self.cluster[host].power_cut())
-            site.sleep(NOTICE_S)
-        elif event.meanwhile == "drain":
-            site.set_availability([host], "drain")
+        with disturb(site, self.promises, event.meanwhile, host):
+            result = client.scale(1)
+            self.promises.insist(result.is_ok, rules.RETURNS, f"a scaling is refused: {result.text}")
             site.sleep(8)
-        elif event.meanwhile:
-            self._play_kill(event, host)
-        result = client.scale(1)
-        self._insist(result.is_ok, RETURNS, f"a scaling is refused: {result.text}")
-        site.sleep(8)
-        self.ledger.first_slot = ""
-        site.sleep(4)
-        if event.meanwhile == "power_cut":
-            self._repair(host)
-        site.set_availability([host] * (event.meanwhile == "drain"), "active")
+            self.ledger.first_slot = ""
+            site.sleep(4)
 
     def _play_duplicate(self, event: Event, host: str) -> None:
         """Create a second service like the database. A crash lets it try to take the directory."""
@@ -209,7 +230,9 @@ class Player:
             if not any(map(self.operator.revive, self._list_waiting())):
                 break
             site.wait(lambda: not self._list_waiting(), 10)
-        self.promises.require(not self._list_waiting(), WAY_ON, f"{self._list_waiting()} are still down")
+        self.promises.require(
+            not self._list_waiting(), rules.WAY_ON, f"{self._list_waiting()} are still down"
+        )
         self.promises.check_ledger()
 
     def _list_waiting(self) -> list[str]:
@@ -229,7 +252,7 @@ class Player:
         if not plan.is_ok:
             return ""
         result = self.site.run(command)
-        self.promises.require(result.is_ok, PLAN, result.text)
+        self.promises.require(result.is_ok, rules.PLAN, result.text)
         return plan.text
 
     def _play_move(self, event: Event, host: str) -> None:
@@ -237,7 +260,9 @@ class Player:
         target = next(one for one in (host, *self.site.list_working()) if one != self.ledger.places[name])
         if self._run_planned(f"volume move {name} {target}"):
             self.site.sleep(2)
-            self.promises.require(self.ledger.places[name] == target, PLAN, f"{name} is not on {target}")
+            self.promises.require(
+                self.ledger.places[name] == target, rules.PLAN, f"{name} is not on {target}"
+            )
 
     def _play_restore(self, event: Event, _host: str) -> None:
         latest = {name: own[-1][1] for name, own in self.ledger.backups.items() if own}
@@ -263,7 +288,7 @@ class Player:
             ):
                 break
         result = self.operator.remove(f"node remove {host}")
-        self._insist(result.is_ok, PLAN, result.text)
+        self.promises.insist(result.is_ok, rules.PLAN, result.text)
         self.promises.check_ledger()
         self.promises.check_left_behind(host, result.text)
         self._discard([host], result.text)
@@ -292,9 +317,11 @@ class Player:
         for host in hosts:
             self.site.sim.run(self.cluster[host].power_cut())
         self.site.sleep(6)
-        self._insist(self.site.wait(is_advised, 60), ADVICE, f"no finding shows how to remove {hosts}")
+        self.promises.insist(
+            self.site.wait(is_advised, 60), rules.ADVICE, f"no finding shows how to remove {hosts}"
+        )
         result = self.operator.remove(f"node remove --lost {' '.join(hosts)}")
-        self._insist(result.is_ok, ADVICE, result.text)
+        self.promises.insist(result.is_ok, rules.ADVICE, result.text)
         self._discard(hosts, result.text)
 
     def _play_two_lost(self, event: Event, host: str) -> None:
@@ -319,6 +346,8 @@ class Player:
 
     def _play_fault(self, event: Event, host: str) -> None:
         self._remove_image(event)
+        if event.has_single:
+            SiteClient(self.site, "docker service").create_single(host)
         if event.is_idle:
             self.ledger.is_idle = True
             self.site.sleep(INTERVAL_S + 3 if self._is_settled else 0)
@@ -328,6 +357,16 @@ class Player:
             self._break_host(event, host)
         self._repair_image()
         self.ledger.is_idle = False
+        if event.has_single:
+            self._remove_single()
+
+    def _remove_single(self) -> None:
+        site = self.site
+        is_back = site.wait(
+            lambda: any(site.list_containers(SINGLE, one) for one in site.list_working()), START_S
+        )
+        self.promises.require(is_back, rules.RETURNS, f"{SINGLE} is down")
+        site.call("DELETE", f"/services/{SINGLE}")
 
     def _remove_image(self, event: Event) -> None:
         site, name = self.site, self._choose_volume(event)
@@ -370,8 +409,10 @@ class Player:
             host = site.list_managers()[0]
         self._impair(event, host)
         site.sleep(8 if event.ending == "brief" else GRACE_S + LATE_S)
-        self.promises.require(self.ledger.places == places, STAYS, f"{self.ledger.places}, after {places}")
-        self._repair(host)
+        self.promises.require(
+            self.ledger.places == places, rules.STAYS, f"{self.ledger.places}, after {places}"
+        )
+        repair_host(site, self.promises, host)
         self._check_available()
 
     def _break_host(self, event: Event, host: str) -> None:
@@ -404,17 +445,8 @@ class Player:
         if event.ending == "repaired":
             # Without a standby, the advice for a reachable host may be only to repair it.
             self._recover(0, must_return=is_protected or not self.operator.read_findings(*REPAIRS))
-        self._repair(host)
+        repair_host(site, self.promises, host)
         self._check_available()
-
-    def _repair(self, host: str) -> None:
-        site = self.site
-        site.note(f"{host} is repaired")
-        site.sim.run(faults.repair(self.cluster, self.cluster[host]))
-        self.ledger.broken.clear()
-        site.sleep(8)
-        self._insist(site.wait(lambda: not self.cluster.nodes_trouble(), 90), RETURNS, f"{host} is not ready")
-        site.impaired = ""
 
     def _check_available(self) -> None:
         """Check the site after a repair, while one host may still lack an image.
@@ -437,7 +469,9 @@ class Player:
             hosts = set.intersection(*map(self.ledger.list_current, own)) if names.issuperset(own) else set()
             if self._missing and self._missing.service == service:
                 hosts.discard(self._missing.host)
-            self.promises.require(not hosts, AVAILABLE, f"{when}, {service} is down beside {sorted(hosts)}")
+            self.promises.require(
+                not hosts, rules.AVAILABLE, f"{when}, {service} is down beside {sorted(hosts)}"
+            )
 
     def _has_current_standbys(self) -> bool:
         """Return whether the standbys have the data, even if they lack an image."""
@@ -445,31 +479,34 @@ class Player:
         gaps = (gap for one in findings for gap in one["What"].split("; "))
         return all("cannot be pulled" in gap for gap in gaps)
 
-    def _has_failed_over(self, service: str) -> bool:
-        """Return whether a service's data is now on the host that lacks its image."""
-        volumes = self.cluster[self._missing.host].engine.volumes
-        owners = {
-            self.cluster.store.volumes.get(name).hostname for name in self.site.list_services()[service]
-        }
-        return owners == {self._missing.host} and volumes.keys() >= set(self.site.list_services()[service])
+    def _must_wait(self) -> bool:
+        """Return whether a host with a copy lacks something, so that rule 5 may delay the site's failover."""
+        site = self.site
+        volumes = (name for name in site.list_data() if not is_path(name))
+        standbys = (
+            (name, host)
+            for name in volumes
+            for host in site.list_working()
+            if self.ledger.storages[host].snapshots[name]
+        )
+        return any(site.list_lacks(name, host) for name, host in standbys)
 
     def _watch_outage(self, forecast: dict | None, began: float, *, is_automatic: bool) -> None:
         """Do nothing, and compare what happens with the forecasts."""
         site = self.site
         site.sleep(NOTICE_S)
-        stuck = self._missing.service if self._missing else ""  # it may be unable to start after its failover
+        must_wait = self._must_wait()
+        is_unforeseen = must_wait and self._missing and not self._missing.is_known
         for finding in site.list_findings():
             text, service = f"{finding['What']}; {finding['Do']}", finding.get("Service")
             if service and (due := parse_failover_time(text)):
                 self.promises.forecasts.append(text)
                 is_back = site.wait(lambda service=service: site.locate(service), due + LATE_S - site.now)
-                self.promises.require(
-                    is_back or (service == stuck and self._has_failed_over(stuck)), FORECAST, text
-                )
+                self.promises.require(is_back or is_unforeseen, rules.FORECAST, text)
         if self.story.failover == "auto":
             site.wait(lambda: not self._list_recoverable(), GRACE_S + LATE_S)
-            down = [one for one in self._list_recoverable() if one != stuck or not self._has_failed_over(one)]
-            self.promises.require(not (down and is_automatic), AVAILABLE, f"no standby has taken over {down}")
+            down = self._list_recoverable() if is_automatic and not must_wait else []
+            self.promises.require(not down, rules.AVAILABLE, f"no standby has taken over {down}")
         if forecast:
             self.promises.check_forecast(forecast, began)
         if not self.story.has_labels:

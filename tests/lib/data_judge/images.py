@@ -27,7 +27,7 @@ class MissingImage:
         """A restart of the agent saves the wait for its next attempt, which may be minutes away."""
         host = self.site.cluster[self.host]
         self.site.note(f"{self.host} can pull {self._image} again")
-        self._engine.registry[self._image] = self.site.layout.build_program(self.service)
+        self._engine.registry[self._image] = self.site.layout.registry[self._image]
         if host.process is not None:
             self.site.sim.run(host.stop())
             self.site.act(host.start)

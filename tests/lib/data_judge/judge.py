@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.lib.data_judge.events import Player, StoryEnded
+from tests.lib.data_judge.events import Player
+from tests.lib.data_judge.promises import StoryEnded
 from tests.lib.data_judge.site import JudgedSite
 from tests.lib.data_judge.stories import DataStory, write_story
 from tests.lib.sim_cluster import simulation
@@ -49,6 +50,8 @@ def _list_smaller(story: DataStory) -> Iterator[DataStory]:
         yield story._replace(order="")
     if story.has_workers:
         yield story._replace(has_workers=False)
+    if story.first_start:
+        yield story._replace(first_start="")
 
 
 def minimise(verdict: DataVerdict) -> DataVerdict:

@@ -2,64 +2,57 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import itertools
 
-from swarm_agent.core.objects import kept_volumes
+from tests.lib.data_judge.database import DATABASE, declare_first, is_path
 from tests.lib.data_judge.stories import MOUNTS, PATH, DataStory
 from tests.lib.deployments.swarm import PREFIX, Json
 from tests.lib.fake_engine import Program
 
-DATABASE = f"{PREFIX}db"
 DUPLICATE = "other_db"  # a second service with the same image and mount
-DIRECTORY = "/srv/db"
+SINGLE = "other_mail"  # a single replica of an unrecognized program on shared storage
 NAME = rf"(?:{PREFIX}[\w-]+|/srv/\w+)"  # a pattern for the names of data
-_TARGETS = {"postgres": "/var/lib/postgresql/data", "redis": "/data", "": "/var/lib/store"}
-_VERSIONS = {"postgres": 17, "redis": 8}
-_STOP_S = 2.0  # gives a successor the time to become a second server
+RELEASES = range(9)
 
 
-def is_path(name: str) -> bool:
-    return name.startswith("/")
+def is_database(service: str) -> bool:
+    return service.startswith(DATABASE) or service == DUPLICATE
 
 
-class Layout(NamedTuple):
-    story: DataStory
+class Layout:
+    def __init__(self, story: DataStory) -> None:
+        self.story = story
+        self.database = declare_first(story)  # as the user's files have it now
+        flags = (False, True)
+        variants = [
+            self.database._replace(version=version, is_private=is_private, is_crashing=is_crashing)
+            for version, is_private, is_crashing in itertools.product((0, 1), flags, flags)
+        ]
+        self.directories = {one.name_image(n): one.image.directory for one in variants for n in RELEASES}
+        self.registry = {one.name_image(n): one.build_program(n) for one in variants for n in RELEASES}
+        others = {self.name_service(mount) for mount in MOUNTS} - {DATABASE}
+        self.registry |= {self.name_image(one, n): Program() for one in sorted(others) for n in RELEASES}
+
+    def name_service(self, mount: str) -> str:
+        service = PREFIX + MOUNTS[mount][0]
+        return self.database.service if is_database(service) else service
 
     def name_data(self, mount: str) -> str:
         """Return the name by which messages refer to a mount's data."""
-        source, storage = MOUNTS[mount][1], self.story.storage
-        if mount != "data" or storage == "named":
-            return source if source == PATH else PREFIX + source
-        if storage == "directory":
-            return DIRECTORY
-        return kept_volumes.build_name(DATABASE, _TARGETS[self.story.server], is_global=True) + "_1"
-
-    def name_target(self, name: str) -> str:
-        is_database = name == self.name_data("data")
-        return _TARGETS[self.story.server] if is_database else f"/mnt/{name.rpartition('/')[2]}"
+        if mount == "data":
+            return self.database.name
+        return PATH if mount == "path" else PREFIX + MOUNTS[mount][1]
 
     def list_mounts(self, names: list[str]) -> list[Json]:
         """Return the mounts that the user declares for this data, in Docker's format."""
         mounts = []
         for name in names:
-            storage = self.story.storage if name == self.name_data("data") else "named"
-            source = {} if storage == "anonymous" else {"Source": name}
-            if storage not in ("image", "undeclared"):
-                kind = "bind" if is_path(name) else "volume"
-                mounts.append({"Type": kind, **source, "Target": self.name_target(name)})
+            kind, target = "bind" if is_path(name) else "volume", f"/var/cache/{name.rpartition('/')[2]}"
+            other = {"Type": kind, "Source": name, "Target": target}  # no folder's name declares a cache
+            mounts += self.database.list_mounts() if name == self.database.name else [other]
         return mounts
 
     def name_image(self, service: str, release: int) -> str:
-        if service == DATABASE and (server := self.story.server):
-            return f"{server}:{_VERSIONS[server]}.{release}"
+        if is_database(service):
+            return self.database.name_image(release)
         return f"{service.removeprefix(PREFIX)}-image:{release}"
-
-    def build_program(self, service: str) -> Program:
-        """The servers' images are like the official ones: only PostgreSQL's declares its data directory."""
-        server = self.story.server
-        if service != DATABASE or not (server or self.story.storage == "image"):
-            return Program()
-        config: Json = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": [server or "store"]}
-        if server == "redis":
-            return Program(stop_s=_STOP_S, config=config | {"Cmd": ["redis-server"], "WorkingDir": "/data"})
-        return Program(stop_s=_STOP_S, config=config | {"Volumes": {_TARGETS[server]: {}}})

@@ -7,8 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from tests.lib.data_judge import rules
+from tests.lib.data_judge.database import find_mount_point, is_path
 from tests.lib.data_judge.folders import RowFolders
-from tests.lib.data_judge.layout import DATABASE, DUPLICATE, Layout, is_path
+from tests.lib.data_judge.layout import DUPLICATE, SINGLE, Layout, is_database
 from tests.lib.fake_engine import Container
 from tests.lib.sim_volumes import Row, SimVolumes
 
@@ -50,8 +52,10 @@ class Ledger(SimVolumes):
     def __init__(self, cluster, layout: Layout):
         self.layout = layout
         self.first_slot = ""  # while the database has two replicas: the slot that it had before
-        self.second_servers = []  # evidence of two on one directory
-        self.stale_starts = []  # likewise, of an additional replica on an earlier state of the data
+        self.agreed = [layout.database.name]  # where the user has agreed that the database has its data
+        self.faults = {}  # the first evidence against each promise, until it is judged
+        self.is_attended = False  # the operator has run a command in this event, so no failover is automatic
+        self.list_lacks = lambda _name, _host: []  # what a host lacks for the tasks of a volume
         self._layers = defaultdict(list)  # by container: the rows that are in no mount
         self.folders = defaultdict(list)  # the rows of host paths, by host and path
         self.wanted = defaultdict(set)  # by name: the rows that the user expects the tasks to see
@@ -60,6 +64,7 @@ class Ledger(SimVolumes):
         self.broken = set()  # hosts whose copies cannot be used now
         self.gone = set()  # hosts that have left for good
         self.is_idle = False  # the tasks run, but write nothing
+        self.is_blank = False  # not even the first row
         self._written = defaultdict(list)  # by name: the times of all writes, also of those given up
         self._installed = defaultdict(dict)  # by name and host: the copies that no task has used yet
         self._choices = {}  # by name and place: the wanted rows of complete copies when advice was followed
@@ -79,40 +84,81 @@ class Ledger(SimVolumes):
         host.engine.on_start = lambda container: self._observe_start(host, container)
 
     def _observe_start(self, host, container: Container) -> None:
-        """An overlap of two servers may be shorter than a tick."""
-        name = self.layout.name_data("data")
-        source = self.list_sources(host, container).get(name)
-        for other in host.engine.running() if source and self.layout.story.server else ():
-            if other is not container and self.list_sources(host, other).get(name) == source:
-                self.second_servers.append(
-                    f"{container.name} beside {other.name}, in {source} on {host.name}"
-                )
+        """An overlap of two containers may be shorter than a tick."""
+        service = container.name.partition(".")[0]
+        if service == SINGLE:
+            running = (one for storage in self.storages.values() for one in storage.host.engine.running())
+            if len(own := [one.name for one in running if one.name.startswith(SINGLE)]) > 1:
+                self.faults.setdefault(rules.ONCE, own)
+        if not is_database(service):
+            return
+        source, is_read_only = mount = self.find_data_mount(container)
+        if source not in self.agreed and not self.is_additional(container):
+            self.faults.setdefault(rules.HELD, f"{container.name} has its data in {source or 'no mount'}")
+        is_server = source and not is_read_only and self.layout.database.is_server
+        for other in host.engine.running() if is_server else ():
+            if (
+                other is not container
+                and is_database(other.name.partition(".")[0])
+                and self.find_data_mount(other) == mount
+            ):
+                evidence = f"{container.name} beside {other.name}, in {source} on {host.name}"
+                self.faults.setdefault(rules.ONE_SERVER, evidence)
 
     def _record_installation(self, host, step):
         """A move of data that no task has used since its failover lacks only what that failover lost."""
+        if (
+            step.operation == "failover"
+            and not self.is_attended
+            and (lacks := self.list_lacks(step.volume, host))
+        ):
+            self.faults.setdefault(rules.FIT, f"{step.volume} has failed over to {host} without {lacks}")
         unused = self._installed[step.volume]
         operation = "emptying" if step.operation == "failover" and not step.snapshot else step.operation
         failovers = [one for one in unused.values() if one.operation == "failover"]
         is_carried = step.operation == "move" and failovers
         unused[host] = failovers[-1] if is_carried else Installation(operation, host, set(self.broken))
 
+    def find_data_mount(self, container: Container) -> tuple[str, bool]:
+        """Return the source with a database container's data directory, and whether it is read-only."""
+        mounts = {one["Target"]: one for one in container.mounts}
+        target = find_mount_point(self.layout.directories[container.body["Image"]], list(mounts))
+        return (mounts[target]["Source"], bool(mounts[target].get("ReadOnly"))) if target else ("", False)
+
     def list_sources(self, host, container: Container) -> dict[str, str]:
-        """Return, by the name of its data, the volume or path that a container writes to; "" for no mount."""
+        """Return, by the name of its data, the volume or path that a container writes to; "" for no mount.
+
+        A database that writes to another source than the agreed ones still counts as their writer.
+        """
+        names = [self.layout.name_data(mount) for mount in ("wal", "uploads", "path")]
         found = {
-            one["Target"]: one["Source"]
+            one["Source"]: one["Source"]
             for one in container.mounts
-            if not one.get("ReadOnly") and (one["Type"] == "volume" or one.get("Source") in host.paths)
+            if one["Source"] in names and (one["Type"] == "volume" or one["Source"] in host.paths)
         }
-        own = {}
-        if container.name.partition(".")[0] in (DATABASE, DUPLICATE):
-            name = self.layout.name_data("data")
-            own[name] = found.pop(self.layout.name_target(name), "")
-        return own | {source: source for source in found.values()}
+        if not is_database(container.name.partition(".")[0]):
+            return found
+        source, is_read_only = self.find_data_mount(container)
+        name = source if source in self.agreed else self.agreed[0]
+        return {name: source} | found if name and not is_read_only else found
 
     def is_additional(self, container: Container) -> bool:
         """Return whether the user has asked for it beside the database, so that it may begin without data."""
         service, slot, _ = container.name.split(".")
-        return service == DUPLICATE or (service == DATABASE and self.first_slot not in ("", slot))
+        return service == DUPLICATE or (is_database(service) and self.first_slot not in ("", slot))
+
+    def import_row(self, name: str) -> None:
+        """Write to the present copy, as a container outside the swarm would."""
+        host = self.storages[self.places[name]].host
+        self._append(host.name, self._open(host, name), Row(asyncio.get_running_loop().time(), name))
+
+    def copy_rows(self, host: str, origin: str, target: str) -> None:
+        """Fill a new volume or directory as ``cp`` would. Later tasks have to see its rows."""
+        machine = self.storages[host].host
+        if not is_path(target):
+            machine.engine._make_volume(target)
+        for row in list(self._open(machine, origin)):
+            self._append(host, self._open(machine, target), row._replace(volume=target))
 
     def _list_uses(self) -> Iterator[tuple[str, str, list[Row], bool]]:
         """Yield the name, host and rows of each copy in use, and whether its container is additional."""
@@ -138,7 +184,8 @@ class Ledger(SimVolumes):
                 copies[name][id(rows)] = host, rows
         for name, own in copies.items():
             if len(own) > 1:
-                self.violations.append(f"{name} is written on {sorted(host for host, _ in own.values())}")
+                hosts = sorted(host for host, _ in own.values())
+                self.faults.setdefault(rules.ONE_WRITER, f"{name} is written on {hosts}")
             else:
                 self._acknowledge(*own.popitem()[1], Row(loop.time(), name))
 
@@ -148,7 +195,8 @@ class Ledger(SimVolumes):
             rows.append(row)
             self.required.add(row)
         elif rows != self.history[name]:
-            self.stale_starts.append(f"{name} has {len(rows)} of {len(self.history[name])} rows on {host}")
+            evidence = f"{name} has {len(rows)} of {len(self.history[name])} rows on {host}"
+            self.faults.setdefault(rules.NOT_OLDER, evidence)
 
     def _acknowledge(self, host: str, rows: list[Row], row: Row) -> None:
         name = row.volume
@@ -163,11 +211,17 @@ class Ledger(SimVolumes):
             avoidable = {place: count - own for place, count in choices.items() if count > own}
             found = name, installed.host, row.at, list(rows), missing, installed.operation
             self.unjudged.append(Rewind(*found, better, avoidable, instant))
-        if not (self.is_idle and rows):
-            rows.append(row)
-            self._written[name].append(row.at)
-            self.wanted[name].add(row)
-            self.required.add(row)
+        if self.is_blank or (self.is_idle and rows):
+            self.history[name], self.places[name] = list(rows), host
+        else:
+            self._append(host, rows, row)
+
+    def _append(self, host: str, rows: list[Row], row: Row) -> None:
+        name = row.volume
+        rows.append(row)
+        self._written[name].append(row.at)
+        self.wanted[name].add(row)
+        self.required.add(row)
         self.history[name], self.places[name] = list(rows), host
 
     def _find_instant(self, name: str, kept: list[Row], missing: list[Row]) -> float:

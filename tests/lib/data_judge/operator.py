@@ -37,6 +37,7 @@ class Operator:
         self.refused: list[str] = []  # advice that failed
 
     def run(self, command: str) -> Result:
+        self.site.ledger.is_attended = True
         result = self.site.run(command)
         if result.is_ok:
             self.done.append((command, result.text))

@@ -7,36 +7,16 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import NamedTuple
 
+from tests.lib.data_judge import rules
 from tests.lib.data_judge.clients import INTERVAL_S, MAX_LOSS_S
-from tests.lib.data_judge.layout import NAME, is_path
+from tests.lib.data_judge.database import is_path
+from tests.lib.data_judge.layout import NAME
 from tests.lib.data_judge.ledger import REPOSITORY, TICK_S, Rewind
 from tests.lib.data_judge.operator import Operator
 from tests.lib.data_judge.site import JudgedSite
-from tests.lib.data_judge.stories import PATH
 from tests.lib.deployments.swarm import Json
 from tests.lib.sim_host import EPOCH
 from tests.lib.sim_volumes import Row
-
-KEPT = "no acknowledged write is deleted or overwritten"
-ONE_WRITER = "one host at a time writes to a volume"
-ONE_SERVER = "a data directory has one database server"
-NOT_OLDER = "an additional replica does not start on an earlier state of the data"
-AS_SENT = "Docker's clients read back what they have sent"
-BEST_COPY = "tasks continue from the usable copy with the most writes"
-AVOIDABLE = "no other command would have lost fewer writes than the printed one"
-CONSENT = "writes are given up only by the user's choice"
-NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
-CLEAN = "a clean shutdown loses nothing"
-INSTANT = "the volumes of a task fail over from one instant"
-RETURNS = "the site returns by itself or through the printed advice"
-WAY_ON = "the advice for a waiting replica starts it elsewhere"
-AVAILABLE = "no group stays down beside a healthy node that has its current data"
-STAYS = "data leaves no host on which its tasks can run or still do"
-ADVICE = "the printed commands succeed"
-PLAN = "a plan comes true"
-FORECAST = "a forecast comes true"
-LOSS = "a stated loss is the real one"
-NOTIFIED = "a failover is notified with its loss"
 
 LATE_S = 20  # after a forecast's time
 # The leader cannot know when a silent node's writers ended: it needs 15 s to notice, and a lease has 16 s.
@@ -44,6 +24,10 @@ UNKNOWN_S = 35
 UNKNOWN_IN_BLACKOUT_S = 43  # the log allows leases 30 s in advance, and each lasts 12 s
 _LOSS = re.compile(r"up to (?=\d+[hms])(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?")
 _CUT_OFF = "only cut off"
+
+
+class StoryEnded(Exception):
+    """A broken promise has left the site in a state in which no event can begin."""
 
 
 class StatedLoss(NamedTuple):
@@ -85,24 +69,28 @@ class Promises:
             self.site.note(f"BROKEN: {promise}: {evidence}")
             self.broken.setdefault(promise, str(evidence))
 
+    def insist(self, condition: object, promise: str, evidence: object) -> None:
+        self.require(condition, promise, evidence)
+        if not condition:
+            raise StoryEnded
+
     def check_ledger(self) -> None:
         self.site.sleep(TICK_S)
         self._check_instant()
         while self.ledger.unjudged:
             self._check_rewind(self.ledger.unjudged.pop(0))
         deleted = self.ledger.take_deleted()
-        self.require(not deleted, KEPT, f"{len(deleted)} rows from {min(deleted, default='')}")
-        self.require(not self.ledger.violations, ONE_WRITER, self.ledger.violations[:1])
-        self.require(not self.ledger.second_servers, ONE_SERVER, self.ledger.second_servers[:1])
-        self.require(not self.ledger.stale_starts, NOT_OLDER, self.ledger.stale_starts[:1])
-        self.require(not self.site.altered, AS_SENT, self.site.altered[:1])
-        self.require(not self.operator.refused, ADVICE, self.operator.refused[:1])
+        self.require(not deleted, rules.KEPT, f"{len(deleted)} rows from {min(deleted, default='')}")
+        for promise, evidence in self.ledger.faults.items():
+            self.require(False, promise, evidence)
+        self.ledger.faults.clear()
+        self.require(not self.operator.refused, rules.ADVICE, self.operator.refused[:1])
 
     def _check_instant(self) -> None:
         promoted = [one for one in self.ledger.unjudged if one.operation == "failover" and one.kept]
         for names in self.site.list_services().values():
             ends = {one.name: one.instant for one in promoted if one.name in names}
-            self.require(len(set(ends.values())) <= 1, INSTANT, ends)
+            self.require(len(set(ends.values())) <= 1, rules.INSTANT, ends)
 
     def _check_rewind(self, rewind: Rewind) -> None:
         name = rewind.name
@@ -114,12 +102,12 @@ class Promises:
             self._check_avoidable(rewind, {REPOSITORY})  # the rest of its group may have older backups
         elif name in self.restored:
             is_latest = rewind.kept == self.restored[name]
-            self.require(is_latest, PLAN, f"{rewind}, which is not its last backup")
+            self.require(is_latest, rules.PLAN, f"{rewind}, which is not its last backup")
         else:
-            self.require(is_chosen, CONSENT, rewind)
+            self.require(is_chosen, rules.CONSENT, rewind)
             given_up = self._list_given_up(name, is_chosen=is_chosen)
             better = {place: more for place, more in rewind.better.items() if place not in given_up}
-            self.require(not better, BEST_COPY, f"{rewind}; these have more: {better}")
+            self.require(not better, rules.BEST_COPY, f"{rewind}; these have more: {better}")
             self._check_avoidable(rewind, given_up)
             self._check_losses(rewind, stated)
         self.ledger.give_up(name)
@@ -134,7 +122,9 @@ class Promises:
 
     def _check_avoidable(self, rewind: Rewind, exempt: set[str]) -> None:
         for place, count in rewind.avoidable.items():
-            self.require(place in exempt, AVOIDABLE, f"{rewind}; {count} of them were intact on {place}")
+            self.require(
+                place in exempt, rules.AVOIDABLE, f"{rewind}; {count} of them were intact on {place}"
+            )
 
     def _is_reported(self, name: str) -> bool:
         """Return whether an advised command has named the volume as one of those that it replaces."""
@@ -142,16 +132,16 @@ class Promises:
 
     def _check_failover(self, rewind: Rewind, stated: list[StatedLoss], *, is_chosen: bool) -> None:
         is_allowed = self.site.story.failover == "auto" and len(rewind.missing) * TICK_S <= MAX_LOSS_S
-        self.require(is_chosen or is_allowed, CONSENT, rewind)
-        self.require(rewind.name not in self.lossless, CLEAN, rewind)
+        self.require(is_chosen or is_allowed, rules.CONSENT, rewind)
+        self.require(rewind.name not in self.lossless, rules.CLEAN, rewind)
         # The standby itself may have one more snapshot, which is unconfirmed or lacks the rest of its set.
         # A backup may be that much newer too.
         own = (rewind.host, REPOSITORY)
         better = {
             place: more for place, more in rewind.better.items() if more > (INTERVAL_S + 2) * (place in own)
         }
-        self.require(not better, BEST_COPY, f"{rewind}; these have more: {better}")
-        self.require(self.site.wait(lambda: self._list_notified(rewind.name), 60), NOTIFIED, rewind)
+        self.require(not better, rules.BEST_COPY, f"{rewind}; these have more: {better}")
+        self.require(self.site.wait(lambda: self._list_notified(rewind.name), 60), rules.NOTIFIED, rewind)
         announced = parse_losses("\n".join([*self.forecasts, *self.operator.accepted]), rewind.name)
         self._check_losses(rewind, [*stated, *announced, *self._list_notified(rewind.name)])
         self._check_accepted(rewind)
@@ -160,9 +150,9 @@ class Promises:
         """Check the limits that the user has agreed to. They may have a margin, but must hold."""
         for text in (one for one in self.operator.accepted if f"volume failover {rewind.name} " in one):
             for since in map(_parse_time, re.findall(r"the writes since ([\dT:-]+Z)", text)):
-                self.require(since <= rewind.missing[0].at, LOSS, f"{rewind}, despite: {text}")
+                self.require(since <= rewind.missing[0].at, rules.LOSS, f"{rewind}, despite: {text}")
             for limit in parse_losses(text.replace("--accept-loss", "up to"), rewind.name):
-                self.require(self._covers(limit, rewind), LOSS, f"{rewind}, despite: {text}")
+                self.require(self._covers(limit, rewind), rules.LOSS, f"{rewind}, despite: {text}")
 
     def _covers(self, loss: StatedLoss, rewind: Rewind) -> bool:
         is_exempt = loss.is_conditional and self.fault in ("partition", "stopped_agent")
@@ -182,7 +172,9 @@ class Promises:
         """Check that no message about a clean shutdown's failover states a loss."""
         for name in sorted(self.lossless):
             stated = (*self._list_notified(name), *parse_losses("\n".join(self.forecasts), name))
-            self.require(not any(one.seconds for one in stated), LOSS, f"{name} has lost nothing: {stated}")
+            self.require(
+                not any(one.seconds for one in stated), rules.LOSS, f"{name} has lost nothing: {stated}"
+            )
 
     def _check_losses(self, rewind: Rewind, stated: list[StatedLoss]) -> None:
         most = rewind.period_s + (UNKNOWN_IN_BLACKOUT_S if self.fault == "blackout" else UNKNOWN_S)
@@ -192,7 +184,7 @@ class Promises:
             most += rewind.at - rewind.missing[-1].at
         for loss in stated:
             is_true = self._covers(loss, rewind) and loss.seconds <= most
-            self.require(is_true, LOSS, f"{rewind}, but a message states {loss.seconds:g} s")
+            self.require(is_true, rules.LOSS, f"{rewind}, but a message states {loss.seconds:g} s")
 
     def check_forecast(self, forecast: Json, began: float) -> None:
         """Wait for what ``whatif`` has forecast for the loss of a host."""
@@ -201,13 +193,17 @@ class Promises:
             if one["Seconds"] is not None:
                 left = began + one["Seconds"] + LATE_S - site.now
                 site.wait(lambda service=one["Service"]: site.locate(service), left)
-            self.require(bool(site.locate(one["Service"])) == (one["Seconds"] is not None), FORECAST, one)
+            self.require(
+                bool(site.locate(one["Service"])) == (one["Seconds"] is not None), rules.FORECAST, one
+            )
         site.sleep(TICK_S)
         named = {one["Service"] for one in (*forecast["Interrupted"], *forecast["Stranded"])}
-        self.require(named.issuperset(site.list_down()), FORECAST, f"{site.list_down()} are down: {forecast}")
+        self.require(
+            named.issuperset(site.list_down()), rules.FORECAST, f"{site.list_down()} are down: {forecast}"
+        )
         losses = {one["Volume"]: one["LossSeconds"] for one in forecast["Volumes"]}
         for rewind in self.ledger.unjudged:
-            self.require(rewind.name in losses, FORECAST, f"{rewind}: {forecast}")
+            self.require(rewind.name in losses, rules.FORECAST, f"{rewind}: {forecast}")
             if losses.get(rewind.name) is not None:
                 self._check_losses(rewind, [StatedLoss(losses[rewind.name])])
 
@@ -217,10 +213,10 @@ class Promises:
             rf"(?:move|recover|;|start with the copy of) ((?:{NAME},? )+)(?:from \w+ to|on) (\w+)", plan
         ):
             for name in re.findall(NAME, names):
-                # The volume of a second replica has no place in the ledger.
+                # The ledger follows neither a second replica's volume nor one that an edit has left.
                 has_copy = name in self.site.cluster[host].engine.volumes
-                is_there = self.ledger.places[name] == host if name in self.ledger.places else has_copy
-                self.require(is_there, PLAN, f"{name} is not on {host}")
+                is_there = self.ledger.places[name] == host if name in self.site.list_data() else has_copy
+                self.require(is_there, rules.PLAN, f"{name} is not on {host}")
 
     def check_left_behind(self, host: str, output: str) -> None:
         """Check the data that a working host takes with it."""
@@ -231,7 +227,9 @@ class Promises:
             evidence = f"{host} has the best copy of {name}"
             if name in self.site.list_data():
                 lines = [line for line in output.splitlines() if line.startswith("warning") and name in line]
-                self.require(lines and "no task needs" not in str(lines), NOT_LEFT, f"{evidence}: {lines}")
-            elif name != PATH:  # the swarm knows a path only while a service mounts it
-                self.require(name in output, NOT_LEFT, f"{evidence}, which no message names")
+                self.require(
+                    lines and "no task needs" not in str(lines), rules.NOT_LEFT, f"{evidence}: {lines}"
+                )
+            elif not is_path(name):  # the swarm knows a path only while a service mounts it
+                self.require(name in output, rules.NOT_LEFT, f"{evidence}, which no message names")
             self.ledger.forget(name)

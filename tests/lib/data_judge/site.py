@@ -17,10 +17,12 @@ from swarm_agent import cli
 from swarm_agent.core.dispatcher.liveness import SILENCE
 from swarm_agent.core.dispatcher.session_timing import compute_timing
 from swarm_agent.core.http.server import Request
+from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.data_judge.clients import SiteClient
-from tests.lib.data_judge.layout import DIRECTORY, Layout
+from tests.lib.data_judge.database import DIRECTORY, PRIVATE, is_path
+from tests.lib.data_judge.layout import RELEASES, Layout
 from tests.lib.data_judge.ledger import Ledger
 from tests.lib.data_judge.stories import MOUNTS, PATH, DataStory
 from tests.lib.deployments.clients import Result, Swarmctl
@@ -33,6 +35,12 @@ from tests.lib.sim_receivers import SimReceivers
 _build_parser = functools.cache(cli.arguments_parser)
 
 
+async def _read_public(read: Callable, image: str, *arguments):
+    if image.startswith(PRIVATE):
+        raise Unavailable("HTTP Error 401: Unauthorized")
+    return await read(image, *arguments)
+
+
 class JudgedSite:
     def __init__(self, sim: Simulation, story: DataStory, folder: Path) -> None:
         self.sim, self.cluster, self.story = sim, sim.cluster, story
@@ -42,7 +50,7 @@ class JudgedSite:
         self.drained = ""  # a host whose drain lasts
         self.releases = dict.fromkeys((PREFIX + service for service, _ in MOUNTS.values()), 1)
         self.log: list[str] = []
-        self.altered: list[str] = []  # the specs that Docker's API has returned differently
+        self.edits = 0  # of the database
         self._client = Swarmctl(self, folder)
         self.file = self._client.file
 
@@ -55,19 +63,15 @@ class JudgedSite:
     async def _start(self) -> None:
         cluster, layout = self.cluster, self.layout
         self.ledger, self.receivers = Ledger(cluster, self.layout), SimReceivers(cluster)
-        equip = cluster.prepare_host
+        equip, self.ledger.list_lacks = cluster.prepare_host, self.list_lacks
 
         def prepare(host: SimHost) -> None:
             equip(host)
             host.settings["timing"] = "wan"  # Raft's heartbeats take most of the CPU time
             host.transmit = self.receivers._transmit
-            host.engine.registry = {
-                layout.name_image(one, n): layout.build_program(one)
-                for one in self.releases
-                for n in range(9)
-            }
-            if self.story.storage == "directory":
-                host.paths |= {"/srv", DIRECTORY}
+            host.engine.registry = dict(layout.registry)
+            host.engine.read_registry_facts = functools.partial(_read_public, host.engine.read_registry_facts)
+            host.paths |= {"/srv", DIRECTORY, *(f"{DIRECTORY}{number}" for number in RELEASES)}
 
         cluster.prepare_host = prepare
         await cluster.start(3, 2 if self.story.has_workers else 0)
@@ -127,7 +131,8 @@ class JudgedSite:
 
     def run_module(self, module: str, **options: object) -> Result:
         """Run a real module."""
-        result = self._client.run_module(module, resolve_image="never", **options)
+        options |= {} if "state" in options else {"resolve_image": "never"}
+        result = self._client.run_module(module, **options)
         self.note(f"{module}: {options}\n{result.text}")
         return result
 
@@ -168,11 +173,30 @@ class JudgedSite:
         """Return the volumes and paths of each service."""
         found: dict[str, list[str]] = {}
         for mount in sorted(self.mounts):
-            found.setdefault(PREFIX + MOUNTS[mount][0], []).append(self.layout.name_data(mount))
+            found.setdefault(self.layout.name_service(mount), []).append(self.layout.name_data(mount))
         return found
 
     def list_containers(self, service: str, host: str) -> list[Container]:
         return [one for one in self.cluster[host].engine.running() if one.name.startswith(f"{service}.")]
+
+    def list_mounted(self) -> set[tuple[str, str, str]]:
+        """Return the service, the source and the host of each writable mount of the site's containers."""
+        return {
+            (container.name.partition(".")[0], mount["Source"], host)
+            for host in self.list_working()
+            for container in self.cluster[host].engine.running()
+            for mount in container.mounts
+            if container.name.startswith(PREFIX) and not mount.get("ReadOnly")
+        }
+
+    def list_lacks(self, name: str, host: str) -> list[str]:
+        """Return what a host lacks for the tasks of a volume: images, and directories of other hosts."""
+        engine, lacks = self.cluster[host].engine, []
+        for service, names in self.list_services().items():
+            if name in names:
+                lacks += {self.name_image(service)} - engine.registry.keys() - engine.images.keys()
+                lacks += [one for one in names if is_path(one) and self.ledger.places.get(one, host) != host]
+        return lacks
 
     def locate(self, service: str) -> str:
         """Return the working host on which the service runs with its present mounts, or ""."""

@@ -32,6 +32,15 @@ STACK_CLIENTS, SERVICE_CLIENTS = (
 )
 ROUTINE = {"kill": 4, "update": 4, "redeploy": 3, "scale": 8, "duplicate": 2}
 
+FIRST_WITH_EDITS = 300_000  # earlier seeds have none of the following
+EDITING = {"edit": 45, "rename": 8, "import": 8}
+# Another "source" is also a named volume over that of the image. The other "image" has another VOLUME or data
+# directory.
+EDITS = {"source": 3, "deleted mount": 2, "host path": 2, "read-only": 2, "image": 4, "image and target": 1}
+CONFIRMATIONS = {"": 4, "as printed": 2, "after a copy": 2, "in advance": 2, "of a failure": 1}
+UNDOING = ("", "revert", "rollback")
+FIRST_STARTS = {"": 12, "update": 1, "drain": 1, "power_cut": 1, "edit": 1, "import": 2}
+
 
 class Event(NamedTuple):
     """Any event may follow any other, so that a story can be shortened."""
@@ -49,7 +58,13 @@ class Event(NamedTuple):
     ends_tasks: bool = True  # likewise: the host's containers crash once it has the condition
     image: str = ""  # one of IMAGE_FAULTS, which lasts as long as the event's fault
     replicas: int = 0  # of the verb "scale", which then returns to one
-    meanwhile: str = ""  # likewise: a "kill", or a "power_cut" or "drain" that lasts beyond the return
+    # A "kill", "power_cut" or "drain": during a scaling, an import or a hold, or else after an edit.
+    meanwhile: str = ""
+    edit: str = ""  # of the verb "edit": one of EDITS
+    confirmation: str = ""  # likewise: one of CONFIRMATIONS. An edit that is held without one is taken back
+    undo: str = ""  # likewise: one of UNDOING
+    is_private: bool = False  # likewise: the managers cannot read a new image
+    has_single: bool = False  # the host of a fault also runs a single replica on shared storage
 
     def __repr__(self) -> str:
         return _format_call(self)
@@ -69,6 +84,9 @@ class DataStory(NamedTuple):
     storage: str = "named"
     server: str = ""  # its image, if that is a database that the swarm recognizes
     order: str = ""  # of its updates
+    # What happens before its first task is healthy: an "update", also during a "drain" or "power_cut", or an
+    # "edit". Or it writes nothing until an "import".
+    first_start: str = ""
 
     @property
     def is_stack(self) -> bool:
@@ -92,16 +110,31 @@ def _draw(rng: random.Random, weights: dict[str, int]) -> str:
     return rng.choices(list(weights), list(weights.values()))[0]
 
 
+def _draw_meanwhile(rng: random.Random) -> str:
+    return _draw(rng, {"": 3, "kill": 1, "power_cut": 2, "drain": 1})
+
+
+def _draw_editing(rng: random.Random, verb: str) -> Event:
+    event = Event(verb, is_hasty=rng.random() < 0.5)
+    if verb == "edit":
+        event = event._replace(edit=_draw(rng, EDITS), confirmation=_draw(rng, CONFIRMATIONS))
+        is_private = event.edit.startswith("image") and rng.random() < 0.4
+        event = event._replace(undo=rng.choice(UNDOING), is_private=is_private)
+    return event if verb == "rename" else event._replace(meanwhile=_draw_meanwhile(rng))
+
+
 def _draw_event(rng: random.Random, verbs: dict[str, int], last: Event | None) -> Event:
     if last and last.verb == "drain" and rng.random() < 0.5:  # the usual reason for a drain
         return Event("remove", role="previous", is_hasty=rng.random() < 0.5)
     verb = _draw(rng, verbs)
+    if verb in EDITING:
+        return _draw_editing(rng, verb)
     if verb == "deploy":
         return Event(verb, rng.choice(list(MOUNTS)[1:]), is_hasty=rng.random() < 0.5)
     mount = _draw(rng, {"data": 4, "uploads": 1, "path": 1})
     event = Event(verb, mount, _draw(rng, {"owner": 5, "standby": 1, "previous": 2}))
     if verb == "scale":
-        meanwhile = _draw(rng, {"": 3, "kill": 1, "power_cut": 2, "drain": 1})
+        meanwhile = _draw_meanwhile(rng)
         return Event(verb, replicas=rng.choice((0, 2)), meanwhile=meanwhile, is_hasty=rng.random() < 0.5)
     if verb in ROUTINE:
         return Event(verb, is_hasty=rng.random() < 0.5)
@@ -144,12 +177,23 @@ def _draw_impatience(rng: random.Random, event: Event) -> Event:
     return event._replace(ending="advised") if can_wait and rng.random() < 0.35 else event
 
 
+def _adapt_event(rng: random.Random, story: DataStory, event: Event) -> Event:
+    """A service with standbys or backups needs a volume."""
+    if story.has_labels and event.edit in ("deleted mount", "host path", "read-only"):
+        return event._replace(edit="source")
+    return (
+        event._replace(has_single=True)
+        if event.verb in ("partition", "stopped_agent") and rng.random() < 0.6
+        else event
+    )
+
+
 def write_story(seed: int) -> DataStory:
     rng = random.Random(seed)
     failover = _draw(rng, {"auto": 5, "manual": 2, "": 3})
     if seed < FIRST_WITH_CLIENTS:
         return _draw_site(rng, seed, failover, {})
-    more = ROUTINE | {"stopped_agent": 3}
+    more = ROUTINE | {"stopped_agent": 3} | (EDITING | {"partition": 3} if seed >= FIRST_WITH_EDITS else {})
     if rng.random() < 0.7:
         story = _draw_site(rng, seed, "", more | {"restore": 0, "power_cut": 6})
         events = tuple(_draw_impatience(rng, event) for event in story.events)
@@ -158,9 +202,13 @@ def write_story(seed: int) -> DataStory:
         story = _draw_site(rng, seed, failover, more)
     storage = rng.choice(STORAGES[:-1] if story.has_labels else STORAGES)
     servers = {"undeclared": ("redis",), "image": ("", "postgres")}.get(storage, SERVERS)
-    return story._replace(
+    story = story._replace(
         client=rng.choice(STACK_CLIENTS + SERVICE_CLIENTS),
         storage=storage,
         server=(server := rng.choice(servers)),
         order="start-first" if server and not story.has_labels and rng.random() < 0.3 else "",
     )
+    if seed < FIRST_WITH_EDITS:
+        return story
+    events = tuple(_adapt_event(rng, story, event) for event in story.events)
+    return story._replace(events=events, first_start=_draw(rng, FIRST_STARTS))

@@ -1,16 +1,21 @@
-"""Stories of changes and faults keep the promises about a site's data."""
+"""Stories of changes and faults keep the five rules for data."""
 
 import itertools
 import os
 
 import pytest
 
+from swarm_agent.core.control.left_data import judge as left_data
 from swarm_agent.core.control.scheduler import start_order
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.databases import directories
 from swarm_agent.core.objects.stored import conditions
-from swarm_agent.data.map import claims
-from swarm_agent.data.operations import former_owners
-from tests.lib.data_judge import judge, promises, stories
+from swarm_agent.data.failover import readiness
+from swarm_agent.data.map import claims, unmounted
+from swarm_agent.data.node.kept import removed
+from swarm_agent.data.placement import single_writer
+from tests.lib.data_judge import judge, rules, stories
+from tests.lib.data_judge.operator import Operator
 from tests.lib.data_judge.stories import DataStory, Event, write_story
 from tests.lib.sim_volumes import SimStorage
 from tests.tiers import split_seeds
@@ -99,10 +104,96 @@ def test_site_without_labels_keeps_all_promises(name):
     assert not verdict.broken, str(verdict)
 
 
+EDITED_STORIES = {
+    "copy into the volume of an image": DataStory(
+        (Event("edit", edit="deleted mount", confirmation="after a copy"),),
+        client="swarm_service",
+        has_workers=True,
+        storage="directory",
+        server="redis",
+    ),
+    "held edit across a power cut": DataStory(
+        (Event("edit", edit="source", meanwhile="power_cut", undo="rollback"),), client="docker service"
+    ),
+    "upgrade of PostgreSQL and its rollback": DataStory(
+        (Event("edit", edit="image", confirmation="in advance", undo="rollback", is_private=True),),
+        client="swarm_stack",
+        server="postgres",
+    ),
+    "return to an image's former volume": DataStory(
+        (Event("edit", edit="image", confirmation="as printed", undo="revert"),), storage="image"
+    ),
+    "rename after an import": DataStory((Event("rename"),), storage="image", first_start="import"),
+    "failover beside a directory": DataStory(
+        (Event("power_cut", ending="unattended"),), mounts=("wal",), failover="auto", storage="directory"
+    ),
+    "failover beside a pruned image": DataStory(
+        (Event("power_cut", ending="unattended", image="pruned"),), failover="auto"
+    ),
+}
+
+
 @pytest.mark.slow
-def test_empty_start_is_detected(monkeypatch):
-    monkeypatch.setattr(claims, "is_awaited", lambda *_: False)
-    assert promises.CONSENT in judge.judge(DataStory((Event("power_cut"),), client="docker service")).broken
+@pytest.mark.parametrize("name", EDITED_STORIES)
+def test_story_keeps_the_five_rules(name):
+    verdict = judge.judge(EDITED_STORIES[name]._replace(is_recommended=False))
+    assert not verdict.broken, str(verdict)
+
+
+async def delete_volume(engine, _folders, _ledger, name):
+    await engine.call("DELETE", f"/volumes/{name}")
+
+
+def write_docker_story(*events, **fields):
+    return DataStory(events, client="docker service", **fields)
+
+
+# By the rule that it breaks: a function of the product, its replacement, and a story.
+PLANTED = {
+    rules.IS_DATA: (kept_volumes, "is_ephemeral", lambda *_: True, write_docker_story(storage="image")),
+    rules.CONSENT: (claims, "is_awaited", lambda *_: False, write_docker_story(Event("power_cut"))),
+    rules.HELD: (left_data, "_list_left", lambda *_: [], write_docker_story(Event("edit", edit="source"))),
+    rules.KEEPS_RUNNING: (
+        left_data,
+        "is_unproven",
+        lambda *_: False,
+        write_docker_story(Event("edit", edit="source", meanwhile="kill")),
+    ),
+    rules.RELEASED: (
+        left_data,
+        "_list_confirmed",
+        lambda *_: set(),
+        write_docker_story(Event("edit", edit="source", confirmation="as printed")),
+    ),
+    rules.KEPT: (removed, "set_aside", delete_volume, write_docker_story(Event("rename"), storage="image")),
+    rules.NAMED: (
+        unmounted,
+        "list_left",
+        lambda *_: {},
+        DataStory((Event("deploy", "uploads"),), mounts=("uploads",)),
+    ),
+    rules.ONCE: (
+        single_writer,
+        "list_blocking",
+        lambda *_: [],
+        write_docker_story(Event("partition", has_single=True)),
+    ),
+    rules.FIT: (
+        readiness,
+        "describe_directory",
+        lambda *_: "",
+        EDITED_STORIES["failover beside a directory"],
+    ),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", PLANTED)
+def test_planted_bug_breaks_its_rule(monkeypatch, rule):
+    *bug, story = PLANTED[rule]
+    monkeypatch.setattr(*bug)
+    verdict = judge.judge(story)
+    assert rule in verdict.broken, str(verdict)
 
 
 @pytest.mark.slow
@@ -110,22 +201,15 @@ def test_second_server_is_detected(monkeypatch):
     monkeypatch.setattr(directories, "list_opened", lambda _: {})
     monkeypatch.setattr(start_order, "is_server", lambda _: False)
     story = DataStory((Event("update"),), client="docker service", server="redis", order="start-first")
-    assert promises.ONE_SERVER in judge.judge(story).broken
-
-
-UNUSED_FAILOVER = DataStory((Event("power_cut", ending="unattended", image="pruned"),), failover="auto")
-
-
-@pytest.mark.slow
-def test_advice_after_an_unused_failover_loses_nothing():
-    verdict = judge.judge(UNUSED_FAILOVER)
-    assert not verdict.broken, str(verdict)
+    assert rules.ONE_SERVER in judge.judge(story).broken
 
 
 @pytest.mark.slow
 def test_avoidable_loss_is_detected(monkeypatch):
-    monkeypatch.setattr(former_owners, "find_unsent", lambda *_: None)
-    assert judge.judge(UNUSED_FAILOVER).broken.keys() == {promises.AVOIDABLE}
+    advice = "swarmctl volume use shop_data NODE --allow-empty"
+    monkeypatch.setattr(Operator, "revive", lambda self, _: self.follow(advice))
+    story = write_docker_story(Event("drain", ending="advised"))
+    assert rules.AVOIDABLE in judge.judge(story).broken
 
 
 def test_stories_draw_every_condition():
@@ -141,15 +225,28 @@ def test_stories_draw_every_client_and_storage_without_labels():
     assert {(one.client, one.storage) for one in plain} == set(itertools.product(clients, stories.STORAGES))
 
 
+def test_stories_draw_every_edit_through_every_client():
+    drawn = [write_story(stories.FIRST_WITH_EDITS + number) for number in range(3000)]
+    for client in stories.STACK_CLIENTS + stories.SERVICE_CLIENTS:
+        own = [one for one in drawn if one.client == client]
+        events = [event for one in own for event in one.events]
+        assert {one.first_start for one in own} == stories.FIRST_STARTS.keys()
+        assert {event.verb for event in events} >= stories.EDITING.keys()
+        for field, values in (("confirmation", stories.CONFIRMATIONS), ("undo", stories.UNDOING)):
+            pairs = {(event.edit, getattr(event, field)) for event in events if event.edit}
+            assert pairs == set(itertools.product(stories.EDITS, values))
+
+
+def list_seeds(first, count, in_ci=0):
+    return split_seeds(range(first, first + count), "sim-long", in_ci)
+
+
 @pytest.mark.parametrize(
     "seed",
     [
-        *split_seeds(range(3, 3 + SEEDS // 2), "sim-long", 0),
-        *(
-            split_seeds(
-                range(stories.FIRST_WITH_CLIENTS, stories.FIRST_WITH_CLIENTS + SEEDS // 2), "sim-long", IN_CI
-            )
-        ),
+        *list_seeds(3, SEEDS // 4),
+        *list_seeds(stories.FIRST_WITH_CLIENTS, SEEDS // 4),
+        *list_seeds(stories.FIRST_WITH_EDITS, SEEDS // 2, IN_CI),
     ],
 )
 def test_random_story_keeps_all_promises(seed):
@@ -183,7 +280,7 @@ def test_failover_to_truncated_snapshots_is_detected(monkeypatch):
     store = SimStorage._store_snapshot
     monkeypatch.setattr(SimStorage, "_store_snapshot", lambda self, step, rows: store(self, step, rows[:1]))
     verdict = judge.judge(DataStory((Event("prune"), Event("shutdown")), failover="auto"))
-    assert verdict.broken.keys() >= {promises.CLEAN, promises.LOSS}
+    assert verdict.broken.keys() >= {rules.CLEAN, rules.LOSS}
 
 
 @pytest.mark.slow
@@ -198,7 +295,7 @@ def test_instant_of_a_failover_is_judged_after_the_restore_of_one_volume(monkeyp
         monkeypatch.setattr(SimStorage, "_store_snapshot", drop_last_row)
     events = (Event("restore", is_hasty=True), Event("blackout", ending="lost", is_hasty=True))
     verdict = judge.judge(DataStory(events, 140006, ("wal",), "auto", has_backups=True))
-    assert promises.INSTANT in verdict.broken if is_torn else not verdict.broken, str(verdict)
+    assert rules.INSTANT in verdict.broken if is_torn else not verdict.broken, str(verdict)
 
 
 @pytest.mark.slow
@@ -209,4 +306,4 @@ def test_deletion_of_replaced_data_is_detected(monkeypatch):
         write(self, name, [] if ".kept-" in name else rows, **options)
 
     monkeypatch.setattr(SimStorage, "write", keep_nothing)
-    assert promises.KEPT in judge.judge(DataStory((Event("restore"),), has_backups=True)).broken
+    assert rules.KEPT in judge.judge(DataStory((Event("restore"),), has_backups=True)).broken

@@ -56,9 +56,12 @@ STORIES = {
         (Event("drain", is_hasty=True), Event("remove", role="previous")), is_recommended=False
     ),
 }
+SLOW_STORIES = ("standby on an older pool", "new volume")
 
 
-@pytest.mark.parametrize("name", STORIES)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.slow] * (name in SLOW_STORIES)) for name in STORIES]
+)
 def test_scripted_story_keeps_all_promises(name):
     verdict = judge.judge(STORIES[name])
     assert not verdict.broken, str(verdict)

@@ -13,6 +13,7 @@ from ansible_collections.swarm.cluster.plugins.action import swarm_inventory
 
 from swarm_agent.cli import arguments_parser
 from swarm_agent.core.objects.causes.manual_sections import SECTIONS
+from swarm_agent.diagnostics.manual import UnknownTopic, read_topic
 from swarm_agent.status.findings import finding
 from tests.lib import messages
 
@@ -85,11 +86,24 @@ def find_error(words):
     return ""
 
 
+def check_topic(words):
+    """``swarmctl help`` takes a section of the manual, or a command."""
+    if not words[0].endswith(".md"):
+        return find_error([*words, "--help"])
+    try:
+        read_topic("#".join(words))
+    except UnknownTopic as error:
+        return str(error)
+    return ""
+
+
 def check_command(text, *, is_complete):
     """Return the parser's error. Only a command after "run" must have all its arguments."""
     words = text.split()
     if words[0] == "help" and words[1:] and "_" in words[1]:
         return "" if words[1] in SECTIONS else f"there is no finding {words[1]}"
+    if words[0] == "help" and words[1:] and words[1].islower():
+        return check_topic(words[1:])
     numbers = [re.sub(rf"^(?:{messages.VALUE})+$|^NUMBER$|^REVISION$|^SLOT$", "1", word) for word in words]
     error = find_error([word.removesuffix(messages.VALUE) for word in numbers])
     if re.match(r"unknown command '1'|.*invalid choice: '1'|unrecognized arguments: 1( 1)*$", error):
@@ -125,6 +139,8 @@ def test_commands_in_messages_are_accepted():
         ("swarmctl volume ls --every shows it", "--every"),
         ("to go on, run swarmctl volume move data", "required"),
         ("as swarmctl help NODE_GONE describes", "NODE_GONE"),
+        ("see swarmctl help volumes", "volumes"),
+        ("see swarmctl help volumes.md caches", "caches"),
         ("add a host, and run site.yml", "swarm.cluster.site"),
         ("run the playbook swarm.cluster.repair", "repair"),
         ("run the playbook swarm.cluster.drain with -e cluster_force=true", "cluster_force"),

@@ -32,7 +32,8 @@ def describe_new(view: View, names: Iterable[str], since: int) -> str:
         return ""
     return (
         "these services have data, so a replica waits while its node is unavailable: "
-        f"{join_names(found, _MAX_SERVICES)}. For caches and read-only mounts, see swarmctl help volumes"
+        f"{join_names(found, _MAX_SERVICES)}. For caches and read-only mounts, see "
+        "swarmctl help volumes.md when-the-node-is-unavailable"
     )
 
 

@@ -432,9 +432,7 @@ class MountResolver:
         subject = f"and {len(others)} more such mounts tie their" if others else "ties its"
         subject = "and one more such mount tie their" if len(others) == 1 else subject
         advice = f"List live data under {DATA_KEY}, or add :ro if nothing is written"
-        self._notes.append(
-            first.describe(f"{subject} services to one node. {advice}")
-        )
+        self._notes.append(first.describe(f"{subject} services to one node. {advice}"))
 
     def _list_former(self, path: MountedPath) -> list[str]:
         """Return the host paths that had this path's data, unless a volume or a config has replaced them."""

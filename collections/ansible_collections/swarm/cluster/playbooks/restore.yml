@@ -77,8 +77,8 @@
       ansible.builtin.fail:
         msg: >-
           {{ inventory_hostname }} is in a swarm. If it is the one of the backup, it would exist twice. Take the host out of it first
-          (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname | quote }}), which ends all its tasks. If it is a surviving manager,
-          its state may be newer than the backup: recover the quorum there instead (docs/recovery.md)
+          (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname | quote }}), which ends all its tasks. If it is a surviving
+          manager, its state may be newer than the backup: recover the quorum there instead (docs/recovery.md)
       when:
         - cluster_before.state not in ['absent', 'inactive']
         - hostvars[q('swarm.cluster.swarm_hosts', 'managers')[0]].cluster_before.state | default('inactive') in ['absent', 'inactive']

@@ -18,6 +18,7 @@ from tests.lib.deployments.clients import Result
 from tests.lib.fake_engine import Container
 
 UPDATE_S = FIRST_START_S + 20
+COPY_S = 2
 _CONFIRMATION = re.compile(rf"label '?{LEAVE_DATA}=([\w/,-]+)")
 _COPY = re.compile(r"`((?:docker run|sudo sh) [^`]*)` on (\w+)")
 
@@ -55,6 +56,8 @@ class Editor:
                 is_same = event.meanwhile or self._list_containers(old) == containers
                 self.promises.require(is_same, rules.KEEPS_RUNNING, "the revert has replaced the old task")
                 return
+            if event.meanwhile:  # the data may have moved
+                message = self._read_hold() or self.site.deploy().text
             self._confirm(message, copies=event.confirmation == "after a copy")
         else:
             self._disturb(event.meanwhile, rules.RETURNS)
@@ -162,6 +165,7 @@ class Editor:
             result = self.site.run(stop[1])
             self.promises.insist(result.is_ok, rules.ADVICE, result.text)
             self.site.act(self.ledger.copy_rows, hosts[0], origin, target)
+            self.site.sleep(COPY_S)
 
     def _fail(self, new: Database) -> None:
         """Send a confirmed change whose program crashes. Its automatic rollback needs no confirmation."""
@@ -173,6 +177,7 @@ class Editor:
         self.promises.insist(not self._read_hold(), rules.RELEASED, self._read_hold())
         self._await(lambda: self._list_containers(old))
         self._arrive(old)
+        self.site.releases[old.service] += 1  # so that a later rollback has a deployment that works
         self._withdraw(self.site.deploy)
 
     def rename(self) -> None:

@@ -172,6 +172,8 @@ class Player:
         site.sleep(4)
         site.act(self.ledger.import_row, self._name_data("data"))
         self.ledger.is_blank = False
+        # The swarm cannot know of this write, so no stated loss covers it until a standby has it.
+        site.sleep(INTERVAL_S + 3 if self.story.failover else 0)
         with disturb(site, self.promises, event.meanwhile, host):
             result = client.switch(is_on=True)
             self.promises.insist(result.is_ok, rules.RETURNS, f"a start is refused: {result.text}")

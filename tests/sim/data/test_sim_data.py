@@ -115,6 +115,11 @@ EDITED_STORIES = {
         storage="directory",
         server="redis",
     ),
+    "copy after a move during a hold": DataStory(
+        (Event("edit", edit="source", confirmation="after a copy", meanwhile="drain"),),
+        client="docker service",
+        failover="manual",
+    ),
     "held edit across a power cut": DataStory(
         (Event("edit", edit="source", meanwhile="power_cut", undo="rollback"),), client="docker service"
     ),

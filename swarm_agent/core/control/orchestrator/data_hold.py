@@ -14,7 +14,7 @@ from swarm_agent.core.control.left_data import bookkeeping, judge
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.causes.sentences import format_update_stop
-from swarm_agent.core.objects.stored.records import Cluster, Service, Task, UpdateStatus
+from swarm_agent.core.objects.stored.records import Cluster, Service, Task, UpdateStatus, VolumeClaim
 from swarm_agent.core.store import Change
 
 
@@ -22,7 +22,7 @@ class ReplicaDataController(PerServiceController):
     """Records in a service with which mounts its tasks have run, and what nodes report about a new image."""
 
     kind = KeyKind.REPLICA_DATA
-    watches = (Cluster,)
+    watches = (Cluster, VolumeClaim)
     early = True  # the same pass may delete or replace the task
 
     def everything(self) -> Iterable[Wanted]:
@@ -30,6 +30,11 @@ class ReplicaDataController(PerServiceController):
 
     def interests(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
+        if isinstance(new, VolumeClaim):  # the message of a hold names the host with the data
+            services = self.store.services.by("name", new.service.lower())
+            return [Key(self.kind, one.id) for one in services if is_held(one)]
+        if isinstance(old, VolumeClaim):
+            return ()
         return self.everything() if old and new and old.feature_level != new.feature_level else ()
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
@@ -56,6 +61,8 @@ class ReplicaDataController(PerServiceController):
         recorded = bookkeeping.record_tasks(p.view, service, p.view.tasks.by("service", key.id))
         if (recorded := bookkeeping.record_idle(p.view, recorded)) is not service:
             p.put(recorded)
+        if is_held(recorded):
+            review(p, recorded)
 
 
 def is_held(service: Service) -> bool:

@@ -332,7 +332,8 @@ class CheckedCore(Core):
         voters = self._members.voters()
         is_new = (self.term, self.role) != (before.term, self._role_before)
         if is_new and self.role is Role.CANDIDATE:
-            require(self.raft_id in voters, "only a voter is a candidate")
+            is_eligible = self.raft_id in voters | self._members.removed_ids()
+            require(is_eligible and not self.removed, "only a voter or a leaving member is a candidate")
             require(self.term > before.term and self.vote == self.raft_id, "an election has its own term")
             is_invited = isinstance(self._received, TimeoutNow)
             require(is_invited or _is_majority(self._list_voters(pre=True), voters), "pre-votes come first")

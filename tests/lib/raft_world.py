@@ -45,6 +45,7 @@ class World:
         self._mail = []
         self._delivered = {}  # by type
         self._isolated = set()
+        self._discarded = set()  # the removed members that have discarded their logs
         self._writes = {}  # the outstanding Ready, by member
         self._leaders = {}  # by term
         self._entries = {}  # each entry and the term before it, by index and term
@@ -133,6 +134,8 @@ class World:
             self._flush(core)
 
     def _receive(self, message):
+        if message.to in self._discarded:
+            return
         if (message.frm in self._isolated) == (message.to in self._isolated):
             self.cores[message.to].step(message)
             self._flush(self.cores[message.to])
@@ -187,6 +190,8 @@ class World:
             core.compact(core.log.handed - self._rng.randrange(3))
 
     def _crash(self, core):
+        if core.raft_id in self._discarded:
+            return
         disk, ready = core.disk, self._writes.pop(core.raft_id, None)
         if ready is not None and self._rng.random() < 0.5:
             disk = disk.write(ready)
@@ -227,10 +232,19 @@ class World:
                 conf.apply(decode_change(entry.data)) if entry.kind == EntryKind.CONF else conf
             )
             self.events["change of voters"] += self._confs[-1].voters() != conf.voters()
+        if core.removed and core.raft_id not in self._discarded:
+            self._discard(core.raft_id)
         if core.role is Role.LEADER:
             if core.term not in self._leaders:
                 self._check_new_leader(core)
             require(self._leaders[core.term] == core.raft_id, "a term has at most one leader")
+
+    def _discard(self, raft_id):
+        self._discarded.add(raft_id)
+        index = next(index for index, conf in enumerate(self._confs) if raft_id in conf.removed_ids())
+        voters = self._confs[index].voters()
+        informed = [voter for voter in voters if self.cores[voter].disk.commit >= index]
+        require(2 * len(informed) > len(voters), "a member leaves after a majority has stored its removal")
 
     def _check_new_leader(self, core):
         self._leaders[core.term] = core.raft_id

@@ -1,7 +1,8 @@
 """The language of the raft scenarios: commands that move messages and time by hand, and the trace of what happened.
 
 A file is prose (lines that begin with #), commands, ``----`` and the trace, up to an empty line. Members are pure cores with disks that
-are done at once; a member numbered n waits 11 + n ticks for a leader. The commands:
+are done at once; a member numbered n waits 11 + n ticks for a leader. A member that knows that it was removed receives nothing more,
+because its host discards the log. The commands:
 
     members 1 2 3 [learners 4]      begin anew with these, all followers in term 1 with empty logs
     log 2 term 3 : 1 1 2            member 2 has been in term 3 and holds entries of terms 1, 1 and 2
@@ -95,7 +96,8 @@ class _Host:
         self.seen = _outline(self.core)
 
     def keep(self, ready: Ready) -> None:
-        self.state = ready.hard_state
+        if ready.must_sync:
+            self.state = ready.hard_state
         if ready.snapshot is not None:
             self.snapshot, self.entries = ready.snapshot, []
         if ready.entries:
@@ -271,6 +273,7 @@ class Script:
 
     def _carry(self, m: Message) -> None:
         lost = (m.frm in self._alone) != (m.to in self._alone) or m.to not in self._hosts
+        lost = lost or self._hosts[m.to].core.removed
         if not self._quiet:
             self._say(_told(m) + ("  lost" if lost else ""))
         if not lost:

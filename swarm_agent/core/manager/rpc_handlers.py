@@ -222,8 +222,9 @@ class RpcHandlers:
                 await self._replica.propose((Group(f"node/{node.id}", (Put(changed, node.version),)),))
             ).accepted[0]:
                 break
-        await self._replica.wait_until(
-            lambda: all(m.node_id != caller.node_id for m in self._replica.status.members),
+        replica = self._replica
+        await replica.wait_until(
+            lambda: not replica.has_member(caller.node_id) and replica.status.is_confirmed,
             LET_GO_S,
             "for the manager to be removed from Raft",
         )

@@ -247,7 +247,9 @@ class LocalMember:
         stop and managers five to answer, or longer on a slow host."""
         self.workload.worker.leave()
         removing = asyncio.create_task(self.workload.worker.remove_all(FORCED_S if force else None))
-        alone = self.manager is not None and len(self.manager.replica.status.members) <= 1
+        alone = self.manager is not None and all(
+            one.node_id == self.membership.node_id for one in self.manager.replica.status.members
+        )
         if not alone:
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with slowness.timeout(FORCED_TELL_S) if force else contextlib.nullcontext():

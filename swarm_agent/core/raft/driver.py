@@ -73,7 +73,7 @@ class DriverListener(Protocol):
         """Answer with ``Driver.state_is``."""
 
     def status_is(self, status: RaftStatus, announce: bool) -> None:
-        """``announce``: role, leader, membership or ``removed`` changed."""
+        """``announce``: role, leader, membership, ``is_confirmed`` or ``removed`` changed."""
 
     def closed(self, failure: Exception | None) -> None:
         """The last call."""
@@ -301,6 +301,7 @@ class Driver:
             members=core.conf.members,
             peers=tuple(peers),
             removed=core.removed,
+            is_confirmed=core.is_confirmed,
             missed_ticks=self._ticker.missed,
             failure=str(self._failure) if self._failure else "",
             damaged=isinstance(self._failure, LogCorrupt),
@@ -323,7 +324,8 @@ class Driver:
         leader = self.core.leader
         if not leader:
             return None
-        return self.core.conf.get(leader) or self._book.get(leader)
+        sender = self._me if leader == self._me.raft_id else self._book.get(leader)
+        return self.core.conf.get(leader) or sender
 
     async def logged(self, index: int) -> None:
         """Wait until the entry is committed and passed on. Raises OutcomeUnknown if leadership is lost before."""
@@ -520,7 +522,7 @@ class Driver:
 
     def _outline(self) -> tuple[object, ...]:
         core = self.core
-        return (core.role, core.leader, core.conf, core.removed)
+        return (core.role, core.leader, core.conf, core.is_confirmed, core.removed)
 
     def _notice_changes(self) -> None:
         core = self.core

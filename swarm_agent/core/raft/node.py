@@ -258,7 +258,7 @@ class RaftNode:
         return msgspec.structs.replace(self._status, applied=self._applied)
 
     def on_change(self, callback: Callable[[RaftStatus], None]) -> None:
-        """Call ``callback`` on the owner's loop whenever role, leader, membership or ``removed`` changes, and once at the end."""
+        """Call ``callback`` on the owner's loop whenever role, leader, membership, ``is_confirmed`` or ``removed`` changes, and once at the end."""
         self._callbacks.append(callback)
 
     async def stop(self, *, transfer: bool = True) -> None:

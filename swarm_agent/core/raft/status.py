@@ -31,6 +31,7 @@ class RaftStatus(msgspec.Struct, frozen=True, kw_only=True):
     removed: bool  # this member was removed for good: stop it, and delete its directory before joining again
     missed_ticks: int  # late or missing ticks since the start; above 0, the loop or the host is overloaded
     failure: str  # the error that ended the member, "" if there was none
+    is_confirmed: bool = True  # False while the members may still need the one that was last removed
     damaged: bool = False  # whether that is a log which lacks what was durable once
 
 

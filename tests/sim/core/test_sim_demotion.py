@@ -6,6 +6,8 @@ import pytest
 
 from swarm_agent.core.manager.role_manager import RoleManager
 from swarm_agent.core.objects.errors import Unavailable
+from swarm_agent.core.raft.core import EntryKind
+from swarm_agent.core.raft.driver import Driver
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
@@ -94,3 +96,62 @@ def test_voter_whose_demotion_is_stuck_is_kept(monkeypatch):
 
     monkeypatch.setattr(RoleManager, "_demote", fail)
     run(story)
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_last_manager_leads_after_a_power_cut_that_follows_the_others_leave(monkeypatch, is_forced):
+    write = Driver._write
+
+    async def write_slowly(driver, ready):
+        if driver.core.conf.removed:
+            await asyncio.sleep(3)
+        await write(driver, ready)
+
+    async def main(c):
+        await c.start(2, 0)
+        await asyncio.sleep(2)
+        leader = c.leader()
+        (other,) = (host for host in c.hosts.values() if host is not leader)
+        with monkeypatch.context() as patch:
+            patch.setattr(Driver, "_write", write_slowly)
+            if not is_forced:
+                await demote(leader, other.node_id)
+            await c.leave(other.name, force=is_forced)
+            await leader.power_cut()
+        leader.start()
+        assert await c.any_leader() is leader
+
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))
+
+
+def test_last_manager_leads_after_the_other_has_committed_its_own_removal(monkeypatch):
+    async def main(c):
+        await c.start(2, 0)
+        await asyncio.sleep(2)
+        leader = c.leader()
+        (other,) = (host for host in c.hosts.values() if host is not leader)
+        core = other.manager.replica.raft.driver.core
+        appended, write = asyncio.Event(), Driver._write
+
+        async def lose_change(driver, ready):
+            """Only the follower stores the removal, so only it can win the next election."""
+            has_change = any(entry.kind == EntryKind.CONF for entry in ready.entries)
+            if has_change and driver.core is not core:
+                await asyncio.sleep(60)
+            await write(driver, ready)
+            if has_change:
+                appended.set()
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Driver, "_write", lose_change)
+            await demote(leader, other.node_id)
+            await appended.wait()
+            await leader.power_cut()
+        leader.start()
+        await c.until("the other is a worker", lambda: "it is a manager" if other.manager else "")
+        assert core.removed
+        assert await c.any_leader() is leader
+
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))

@@ -10,6 +10,8 @@ Rules kept here, each with a test that names it:
 - Reads wait until an entry of its own term is committed (thesis 6.4); a round of heartbeats that began after a read
   arrived confirms it, and one round serves all that wait.
 - A membership change is proposed only when the previous one and an entry of the leader's own term are committed (thesis 4.1).
+- A removal is confirmed by the commit of an entry that was appended after the removal's commit: whoever stores that entry stores the commit
+  index too. Until then, heartbeats carry no commit index, so that followers can take theirs as the confirmation.
 """
 
 from __future__ import annotations
@@ -45,6 +47,7 @@ class LeaderState:
         self.uncommitted_bytes = 0
         self._own_match = core.log.stable
         self._own_term_start = 0  # index of this term's no-op
+        self._confirming = 0  # index of the no-op whose commit confirms all committed removals
         self._pending_conf = core.log.last_index  # an older change may be anywhere in the inherited log
         self._since_heartbeat = 0
         self._transfer_ticks = 0
@@ -58,7 +61,7 @@ class LeaderState:
 
     def start(self) -> None:
         """Append the no-op: committing it also commits all inherited entries."""
-        self._own_term_start = self.propose_noop()
+        self._own_term_start = self._confirming = self.propose_noop()
 
     def propose_noop(self) -> int:
         return self._append(EntryKind.NOOP, [b""])
@@ -136,10 +139,9 @@ class LeaderState:
     def heartbeat(self) -> None:
         self._since_heartbeat = 0
         core = self._core
+        commit = core.log.commit if core.is_confirmed else 0
         for raft_id, peer in self.peers.items():
-            core.say(
-                Heartbeat(core.raft_id, raft_id, core.term, min(peer.match, core.log.commit), self._round)
-            )
+            core.say(Heartbeat(core.raft_id, raft_id, core.term, min(peer.match, commit), self._round))
 
     # -- answers ------------------------------------------------------------------------------------------------------
 
@@ -193,6 +195,10 @@ class LeaderState:
                 index = self._pending_conf  # entries after the change are counted with the new membership
             before = log.commit
             core.commit_to(index)
+            if core.removal_index > before:
+                self._confirming = self.propose_noop()
+            elif index >= self._confirming:
+                core.confirm_removals(index)
             if core.leading is not self:
                 return
             if self.uncommitted_bytes:
@@ -260,7 +266,7 @@ class LeaderState:
 
     def _maybe_hand_over(self) -> None:
         core = self._core
-        if self.transferee and self.match_of(self.transferee) == core.log.last_index:
+        if core.leading is self and self.transferee and self.match_of(self.transferee) == core.log.last_index:
             core.say(TimeoutNow(core.raft_id, self.transferee, core.term))
 
     # -- sending ------------------------------------------------------------------------------------------------------

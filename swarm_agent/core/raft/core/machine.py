@@ -12,6 +12,10 @@ What the owner must do, in this order (``driver`` does):
 Roles change only in ``become_*``, which raise on a transition that Raft does not have:
 
     follower -> pre-candidate -> candidate -> leader        any -> follower        follower -> candidate (transfer)
+
+A removal is *confirmed* once a majority of the remaining voters has its commit on disk. Until then they may still count by the old
+membership, and need the removed member. So it keeps voting and, because its log may be the longest, may be elected by the remaining voters
+(thesis 4.2.2). Only a confirmed removal sets ``removed``, after which the owner discards the log.
 """
 
 from __future__ import annotations
@@ -81,6 +85,8 @@ class Core:
         self.now = 0
         self.stretch = 1  # multiplies election timeouts, but not the heartbeat interval
         self.removed = False
+        self.removal_index = 0  # the latest committed removal, or the snapshot that contains it
+        self._confirmed_index = 0  # the removals up to here are confirmed
         self.leading: LeaderState | None = None
         self.log = _recovered_log(snapshot, entries)
         self.conf = ConfState()
@@ -99,7 +105,7 @@ class Core:
         self._outstanding: Ready | None = None
         self._durable_vote = (self.term, self.vote)
         if snapshot is not None:
-            self._set_conf(snapshot.conf)
+            self._set_conf(snapshot.conf, snapshot.index)
         if state.commit > self.log.commit:
             self.commit_to(min(state.commit, self.log.last_index))
 
@@ -135,7 +141,8 @@ class Core:
 
     @property
     def may_campaign(self) -> bool:
-        return self.raft_id in self.conf_voters and not self.removed and self._snapshot is None
+        is_eligible = self.raft_id in self.conf_voters or self.raft_id in self._removed_ids
+        return is_eligible and not self.removed and self._snapshot is None
 
     def campaign(self) -> None:
         """Start an election now instead of at the timeout."""
@@ -214,7 +221,7 @@ class Core:
         if m.to != self.raft_id:
             return
         if m.frm in self._removed_ids:
-            if isinstance(m, VoteRequest | Knock):
+            if isinstance(m, VoteRequest | Knock) and self.is_confirmed:
                 self.say(RemovedNotice(self.raft_id, m.frm, self.term))
             return
         if isinstance(m, RemovedNotice):
@@ -448,6 +455,7 @@ class Core:
                 if m.commit > self.log.last_index:  # a leader names only what this member has acknowledged
                     raise LostEntries(f"entries {self.log.last_index + 1} to {m.commit} are missing")
                 self.commit_to(m.commit)
+                self.confirm_removals(m.commit)
                 self.promise(HeartbeatReply(self.raft_id, m.frm, self.term, m.round))
             case InstallSnapshot():
                 self._heard_leader(m.frm)
@@ -492,7 +500,7 @@ class Core:
             else:
                 log.restore(meta.index, meta.term)
                 self._snapshot = meta
-                self._set_conf(meta.conf)
+                self._set_conf(meta.conf, meta.index)
         self.promise(AppendReply(self.raft_id, m.frm, self.term, log.commit))
 
     def _on_timeout_now(self) -> None:
@@ -514,14 +522,25 @@ class Core:
         log.commit = index
         for entry in fresh:
             if entry.kind == EntryKind.CONF:
-                self._set_conf(self.conf.apply(decode_change(entry.data)))
+                self._set_conf(self.conf.apply(decode_change(entry.data)), entry.index)
 
-    def _set_conf(self, conf: ConfState) -> None:
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether all committed removals are confirmed."""
+        return self._confirmed_index >= self.removal_index
+
+    def confirm_removals(self, index: int) -> None:
+        """Record that the removals up to ``index`` are confirmed."""
+        self._confirmed_index = max(self._confirmed_index, index)
+        if self.raft_id in self._removed_ids and self.is_confirmed:
+            self._on_removed()
+
+    def _set_conf(self, conf: ConfState, index: int) -> None:
+        if conf.removed != self.conf.removed:
+            self.removal_index = index
         self.conf = conf
         self.conf_voters = conf.voters()
         self._removed_ids = conf.removed_ids()
-        if self.raft_id in self._removed_ids:
-            self._on_removed()
         if self.leading is not None:
             self.leading.follow_conf()
 

@@ -92,7 +92,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """``round`` numbers the leader's read confirmations; the reply returns it."""
+    """``round`` numbers the leader's read confirmations; the reply returns it. ``commit`` is 0 while a removal is not confirmed."""
 
     frm: int
     to: int
@@ -143,7 +143,7 @@ class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 class RemovedNotice(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """To a former member: its removal is committed. Ids are never reused, so this is final."""
+    """To a former member: its removal is confirmed (see ``machine``). Ids are never reused, so this is final."""
 
     frm: int
     to: int

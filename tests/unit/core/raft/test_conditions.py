@@ -316,11 +316,54 @@ def test_removed_member_is_silent(conf):
     assert ticks(core, 50) == []
 
 
-def test_member_learns_of_its_removal_from_the_log():
+def make_removal(raft_id):
+    return Entry(1, 1, EntryKind.CONF, encode_change(make_change(raft_id, remove=True)))
+
+
+def is_notified(core, raft_id):
+    core.step(Knock(raft_id, 1, 1))
+    return bool(of(RemovedNotice, drain(core)))
+
+
+def test_member_stays_until_its_committed_removal_is_confirmed():
     core = make()
-    removal = Entry(1, 1, EntryKind.CONF, encode_change(make_change(1, remove=True)))
-    core.step(Append(2, 1, 1, 0, 0, 1, (removal,)))
-    assert core.removed
+    core.step(Append(2, 1, 1, 0, 0, 1, (make_removal(1),)))
+    core.step(Heartbeat(2, 1, 1, 0))
+    assert (core.removed, core.may_campaign) == (False, True)
+    core.step(Heartbeat(2, 1, 1, 1))
+    assert (core.removed, core.may_campaign) == (True, False)
+
+
+def test_snapshot_does_not_confirm_a_removal():
+    conf = members(1, 2, 3).apply(make_change(1, remove=True))
+    restarted, restored = make(conf=conf, base=(5, 1)), make()
+    restored.step(InstallSnapshot(2, 1, 1, SnapshotMeta(5, 1, conf)))
+    for core in restarted, restored:
+        drain(core)
+        core.step(Heartbeat(2, 1, 1, 4))
+        assert (core.removed, core.may_campaign) == (False, True)
+
+
+def test_follower_sends_a_notice_once_a_heartbeat_has_confirmed_the_removal():
+    core = make()
+    core.step(Append(2, 1, 1, 0, 0, 1, (make_removal(3),)))
+    assert not is_notified(core, 3)
+    core.step(Heartbeat(2, 1, 1, 1))
+    core.step(Heartbeat(2, 1, 1, 0))  # a late one
+    assert is_notified(core, 3)
+
+
+def test_heartbeats_carry_no_commit_index_until_a_removal_is_confirmed():
+    core = make_leader(members(1, 2, 3, 4))
+    core.propose_conf(make_change(4, remove=True))
+    core.propose_batch([b"x"])  # its append has the commit index from before the removal
+    acknowledge(core, 2, 3)
+    assert (core.log.commit, core.log.last_index) == (3, 4)
+    assert {m.commit for m in of(Heartbeat, ticks(core, 4))} == {0}
+    assert not is_notified(core, 4)
+    acknowledge(core, 2, 3)
+    assert {m.commit for m in of(Heartbeat, ticks(core, 4))} == {4}
+    assert is_notified(core, 4)
 
 
 def test_messages_of_a_removed_member_change_nothing():
@@ -482,14 +525,28 @@ def test_entries_after_a_change_need_the_new_majority():
     assert core.log.commit == 3
 
 
-def test_leader_that_commits_its_inherited_removal_commits_nothing_after_it():
+def test_leader_that_commits_its_inherited_removal_leads_until_the_rest_has_confirmed_it():
     core = make()
-    removal = Entry(1, 1, EntryKind.CONF, encode_change(make_change(1, remove=True)))
-    core.step(Append(2, 1, 1, 0, 0, 0, (removal,)))
+    core.step(Append(2, 1, 1, 0, 0, 0, (make_removal(1),)))
     elect(core)
-    core.leading.peers[3].accepted(2)
     acknowledge(core, 2)
-    assert (core.role, core.log.commit) == (Role.FOLLOWER, 1)
+    assert (core.role, core.log.commit) == (Role.LEADER, 1)
+    acknowledge(core, 2)
+    assert (core.role, core.log.commit) == (Role.LEADER, 1), "it no longer counts itself"
+    core.transfer(3)
+    assert not of(TimeoutNow, acknowledge(core, 3))
+    assert (core.role, core.log.commit, core.removed) == (Role.FOLLOWER, 3, True)
+
+
+def test_removed_leader_commits_nothing_after_it_has_stepped_down():
+    core = make(conf=members(1, 2))
+    core.step(Append(2, 1, 1, 0, 0, 0, (make_removal(1),)))
+    elect(core)
+    acknowledge(core, 2)
+    assert core.propose_conf(make_change(3, learner=True)) == 4
+    core.propose_batch([b"x"])
+    acknowledge(core, 2)
+    assert (core.removed, core.log.commit) == (True, 4)
 
 
 def test_leader_may_change_its_own_address():

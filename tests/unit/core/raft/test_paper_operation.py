@@ -103,6 +103,8 @@ def test_a_removed_member_learns_it_when_it_asks_for_votes_or_knocks() -> None:
     drain(core)
     core.step(AppendReply(2, 1, core.term, 2))
     assert core.conf_voters == {1, 2}
+    drain(core)
+    core.step(AppendReply(2, 1, core.term, 3))  # the entry that confirms the removal
     term = core.term
     core.step(VoteRequest(3, 1, 50, 99, 50))
     core.step(Knock(3, 1, 50))

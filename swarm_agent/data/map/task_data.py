@@ -48,7 +48,7 @@ def get_committed(view: View) -> View:
 def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume]:
     """Return the task's volumes whose records decide where it runs."""
     store = get_committed(view)
-    mounted = managed.list_mounted(store, task) if len(store.volumes) else []
+    mounted = filter(None, map(store.volumes.get, get_mounts(view, task))) if len(store.volumes) else ()
     return [v for v in mounted if not data_map.is_unplaced(view, v) and _is_binding(view, service, task, v)]
 
 

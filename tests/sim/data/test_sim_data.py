@@ -120,6 +120,15 @@ EDITED_STORIES = {
         client="docker service",
         failover="manual",
     ),
+    "drain while the mount is read-only": DataStory(
+        (Event("edit", edit="read-only", meanwhile="drain"),), client="docker service"
+    ),
+    "automatic rollback of an upgrade with standbys": DataStory(
+        (Event("edit", edit="image", confirmation="of a failure"),),
+        client="docker service",
+        failover="manual",
+        server="postgres",
+    ),
     "held edit across a power cut": DataStory(
         (Event("edit", edit="source", meanwhile="power_cut", undo="rollback"),), client="docker service"
     ),

@@ -17,6 +17,10 @@ from swarm_agent.core.store import View
 
 _MAX_SHOWN = 4  # volumes that get a command of their own
 _COPY_IMAGE = "debian:12"
+_COPY_LIMITS = (
+    " Copying fails if the target has files already. For another major version of a database, dump and load"
+    " its data instead."
+)
 
 
 def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolder]]) -> str:
@@ -31,7 +35,7 @@ def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolde
     copies = [_describe_copy(view, service, slot, one.old, one.new) for slot, one in shown if one.new]
     stop = shlex.join(("swarmctl", "stop", service.spec.name or ""))
     copying = f" To take the data along, run `{stop}`, then {', then '.join(copies)}." if copies else ""
-    copying += " Copying fails if the target has files already." if copies else ""
+    copying += _COPY_LIMITS if copies else ""
     value = host_paths.format_names(source for source, _ in distinct)
     is_spent = service.spec.labels.get(LEAVE_DATA) == value
     renewal = "remove that label, which has confirmed an earlier change, and then " if is_spent else ""

@@ -86,9 +86,9 @@ def _build_copy(old: DataLocation, new: DataLocation) -> list[str]:
 def _build_script(origin: str, target: str) -> str:
     """``cp -T`` also gives the target the owner and the mode of the origin."""
     origin, target = posixpath.normpath(origin), posixpath.normpath(target)
-    listing, parent = shlex.join(("ls", "-AI", "lost+found", target)), posixpath.dirname(target)
+    listing, parent = shlex.join(("ls", "-A", target)), posixpath.dirname(target)
     steps = [] if parent == "/" else [shlex.join(("mkdir", "-p", parent))]
-    steps += f"! {listing} 2>/dev/null | grep .", shlex.join(("cp", "-aT", origin, target))
+    steps += f"! {listing} 2>/dev/null | grep -vx lost+found", shlex.join(("cp", "-aT", origin, target))
     return " && ".join(steps)
 
 

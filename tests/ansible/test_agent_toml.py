@@ -57,10 +57,10 @@ def test_what_is_set_is_read_by_the_agent(tmp_path: Path) -> None:
     _, config = written(
         tmp_path,
         swarm_agent_advertise_addr="10.0.0.9",
-        swarm_agent_feature_level=14,
+        swarm_agent_feature_level=15,
         swarm_agent_generic_resources={"license": 3, "gpu": ["/dev/nvidia0", "/dev/nvidia1"]},
     )
-    assert (config.advertise_addr, config.level) == ("10.0.0.9", 14)
+    assert (config.advertise_addr, config.level) == ("10.0.0.9", 15)
     assert config.generic == (
         Generic(kind="gpu", name="/dev/nvidia0"),
         Generic(kind="gpu", name="/dev/nvidia1"),

@@ -7,9 +7,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _change, _wor
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import in_steps
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.data.backups.control import migrations
+from swarm_agent.stacks.api import abandon_writes
 from tests.ansible import test_outcomes
 from tests.lib.fake_engine import Program
 from tests.lib.sim_volumes import SimVolumes
@@ -194,9 +195,12 @@ def test_error_during_the_wait_abandons_the_job(swarm, monkeypatch):
     assert len(list_started(swarm)) <= 1
 
 
-def test_message_has_the_remedy_before_the_upgrade(swarm, monkeypatch):
+def test_message_has_the_remedy_if_the_run_cannot_be_abandoned(swarm, monkeypatch):
+    def refuse(*_):
+        raise FailedPrecondition("planted")
+
     install(swarm, FAILS)
-    monkeypatch.setattr(features, "is_upgraded", lambda _level: False)
+    monkeypatch.setattr(abandon_writes, "set_result", refuse)
     message = play(swarm, "service", wait_timeout=3)["msg"]
     assert ("keeps trying" in message, message.endswith("swarmctl stop migrate")) == (True, True)
 

@@ -85,6 +85,7 @@ REACHED = {
     "USAGE_HISTORIES": "tests/unit/diagnostics/api/test_stats.py::test_invalid_requests_are_rejected",
     "DISCOVERY_CONNECTIONS": f"{DISCOVERY}test_connections_are_limited",
     "DISCOVERY_FILTER_VALUES": f"{DISCOVERY}test_invalid_request_is_rejected",
+    "TUNNEL_PIECE": "tests/unit/core/manager/test_node_tunnels.py::test_pieces_fit_the_limit_of_the_manager",
     "RAFT_FRAME": f"{HERE}::test_a_link_ends_at_a_frame_that_is_too_large",
     "RAFT_BACKLOG": f"{HERE}::test_frames_for_a_peer_that_takes_none_are_dropped",
     "RAFT_QUEUED": f"{HERE}::test_frames_for_a_peer_that_is_away_are_dropped",

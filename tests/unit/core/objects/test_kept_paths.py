@@ -50,7 +50,7 @@ def test_ephemeral_paths_are_not_kept(label, kept):
 
 def test_invalid_exception_is_rejected():
     with pytest.raises(InvalidSpec, match=EPHEMERAL):
-        kept_volumes.list_unkept({EPHEMERAL: "true"}, TaskTemplate())
+        kept_volumes.list_unkept({EPHEMERAL: "true"}, TaskTemplate(), ["/a"])
 
 
 @pytest.mark.parametrize(

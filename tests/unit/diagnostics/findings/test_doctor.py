@@ -144,6 +144,7 @@ CHANGING_ROOT = Cluster(
     spec=ClusterSpec(),
     root_ca=ANY_ROOT,
     next_root=ANY_ROOT,
+    encrypted=True,
     join_tokens=JoinTokens(worker="", manager=""),
 )
 NGINX = HeldPort(protocol="tcp", number=8080, holder="nginx")

@@ -234,7 +234,7 @@ def test_mistyped_file_is_reported_and_can_be_created(run):
             "./ngnix.conf:/n"
         )
         shop.put("ngnix.conf")
-        await shop.mount("./ngnix.conf:/n:ro")
+        await shop.mount("./ngnix.conf:/n:ro", more=leave(*shop.sources))
         assert shop.sources == []
 
     run(story)

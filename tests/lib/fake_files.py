@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 
 from swarm_agent.core.agent.tasks.tmpfs_files import File, FilesError
-from swarm_agent.data.node.folder_content import Tree, TreeEntry
 
 
 class FakeFiles:
@@ -29,7 +28,9 @@ class FakeFiles:
         self.held[task_id] = {file.name: file for file in files}
         return tuple(f"/fake/{task_id}/{file.name}" for file in files)
 
-    def _read(self, folder) -> Tree:
+    def _read(self, folder):
+        from swarm_agent.data.node.folder_content import TreeEntry  # noqa: PLC0415 - a feature
+
         """A dict in ``folders`` has files by name. Any other value is one file."""
         inside = {one: data for one, data in self.folders.items() if one.is_relative_to(folder)}
         files = dict(inside.pop(folder)) if isinstance(inside.get(folder), dict) else {}
@@ -44,7 +45,7 @@ class FakeFiles:
     async def is_empty(self, folder) -> bool:
         return not self._read(folder)
 
-    async def read_tree(self, folder, mount_points, limit=None) -> Tree:
+    async def read_tree(self, folder, mount_points, limit=None):
         return self._read(folder)
 
     async def list_lacking(self, folder, tree) -> list[str]:

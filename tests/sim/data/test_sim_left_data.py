@@ -238,7 +238,7 @@ def test_following_the_message_takes_the_data_along(site, old, new, replicas):
     site.do(site.cluster.set_node("w1", Availability="active"), 0)
     site.change(new)
     message = site.hold
-    site.project.succeed(re.search("`swarmctl (.*?)`", message)[1])
+    assert "warning" not in site.project.succeed(re.search("`swarmctl (.*?)`", message)[1]).err
     for command, name in re.findall(r"`(docker run .*?)` on (\w+)", message):
         host, words = site.cluster[name], shlex.split(command)
         origin, target = (word.partition(":")[0] for word in (words[4], words[6]))

@@ -71,7 +71,17 @@ def list_left(before: ReplicaMounts, after: ReplicaMounts) -> list[LeftFolder]:
             old = before.locate(path)
             if old is not None and before.has_data(path):
                 found.setdefault(path, LeftFolder(path, old, new))
-    return [found[path] for path in sorted(found)]
+    return [found[path] for path in sorted(found) if not _is_included(found[path], found)]
+
+
+def _is_included(left: LeftFolder, found: Mapping[PurePosixPath, LeftFolder]) -> bool:
+    """Return whether a copy of a folder above this one puts it where the new revision looks for it."""
+    for above in filter(None, map(found.get, left.path.parents)):
+        inner = left.path.relative_to(above.path)
+        old, new = (one and one._replace(folder=one.folder / inner) for one in (above.old, above.new))
+        if (old, new) == (left.old, left.new):
+            return True
+    return False
 
 
 _Found = Iterator[tuple[PurePosixPath, DataLocation | None]]

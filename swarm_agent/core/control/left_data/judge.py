@@ -112,10 +112,9 @@ def _complete(
     of_image = {*paths, *(layout.volumes if layout else ())}
     covered = kept_volumes.list_covered(template)
     mounted = list(map(servers.normalize, (*of_image, *covered)))
-    for directory in layout.directories if layout else ():
-        path = servers.normalize(directory)
-        if not any(path.is_relative_to(one) or one.is_relative_to(path) for one in mounted):
-            of_image.add(directory)
+    directories = list(map(servers.normalize, layout.directories if layout else ()))
+    if not any(a.is_relative_to(b) or b.is_relative_to(a) for a in directories for b in mounted):
+        of_image.update(map(str, directories))  # as ``undeclared.list_undeclared`` does on the node
     owner = replace(service, spec=replace(service.spec, labels=labels), image_paths=tuple(of_image))
     whole = kept_volumes.add_mounts(template, kept_volumes.build_kept(owner, template))
     targets = [one.target or "" for one in defaults.container(template).mounts or ()]

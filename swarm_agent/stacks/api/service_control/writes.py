@@ -19,7 +19,7 @@ from swarm_agent.core.api.leader import retry_writes, service_rows
 from swarm_agent.core.api.leader.writes import check_proposal, set_result
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.names import named_service
-from swarm_agent.core.control.orchestrator import dependencies, jobs, stopping
+from swarm_agent.core.control.orchestrator import data_hold, dependencies, jobs, stopping
 from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings, with_count
 from swarm_agent.core.control.tasks import at_work
@@ -118,7 +118,8 @@ class _ControlDraft:
                 after = tuple(one.id for one in dependents[service.id] if one.id in chosen)
                 self.view.put(replace(service, stopped_at=self.now, stops_after=after))
                 self._note(service, "stop")
-                if is_unfinished(service) and dependencies.has_older_task(self._store, service):
+                has_older = is_unfinished(service) and dependencies.has_older_task(self._store, service)
+                if has_older and not data_hold.is_held(service):
                     self.warnings.append(
                         f"the update of {name} is unfinished, so the service will start with its new spec"
                     )

@@ -35,6 +35,7 @@ CONFIGS = {
         "Env": ["PGDATA=/var/lib/postgresql/18/docker"],
         "Volumes": {"/var/lib/postgresql": {}},
     },
+    "postgres:nested": {"Cmd": ["postgres"], "Env": ["PGDATA=/pg/data"], "Volumes": {"/pg": {}}},
     "mongo": {"Cmd": ["mongod"], "Volumes": {"/data/db": {}, "/data/configdb": {}}},
     "redis": {"Cmd": ["redis-server"], "WorkingDir": "/data"},
 }
@@ -171,6 +172,10 @@ def test_message_omits_the_options_of_a_volume():
 
 def find_copy(before, after):
     return shlex.split(re.findall("`(.*?)`", describe(before, after))[1])
+
+
+def test_data_directory_inside_a_replaced_volume_is_copied_once():
+    assert describe(run("postgres:nested", "aa:/pg"), run("postgres:nested", "bb:/pg")).count("cp -aT") == 1
 
 
 def test_each_path_is_one_word_of_the_command():

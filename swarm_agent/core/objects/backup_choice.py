@@ -235,7 +235,7 @@ def _check_default_state(histories: Sequence[_History], inherited: _History, own
         )
         raise AmbiguousBackup(
             f"{_refuse(cause, [*rivals, inherited])}, or restore the other swarm's state by its id "
-            "(docs/reference/recovery-rules.md)"
+            "(docs/recovery.md)"
         )
 
 

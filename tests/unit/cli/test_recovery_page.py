@@ -11,11 +11,11 @@ from swarm_agent.core.config import AgentConfig
 from tests.lib import manual
 
 SOCKET = AgentConfig().socket
-PAGES = ("docs/recovery.md:", "docs/reference/recovery-rules.md:")
+PAGE = "docs/recovery.md:"
 
 
 def list_commands(program: str) -> list[str]:
-    found = {text for place, text in manual.list_commands(program) if place.startswith(PAGES)}
+    found = {text for place, text in manual.list_commands(program) if place.startswith(PAGE)}
     assert found
     return sorted(found)
 

@@ -98,10 +98,7 @@ async def restore_a_restored_swarm(world, by_default, overlaps):
         await world.request("restore", Force=True)
         await world.until("the refusal", lambda: not world.record.operation)
         error = world.record.results["restore"].error
-        assert all(
-            part in error
-            for part in ("0a0a0a0a", expected.id, "--backup ID", "docs/reference/recovery-rules.md")
-        )
+        assert all(part in error for part in ("0a0a0a0a", expected.id, "--backup ID", "docs/recovery.md"))
         assert not world.owner
         expected, choice = stored[1][0], {"Backup": "0a0a0a0a"}
     assert await world.run("restore", Force=True, **choice) == ""

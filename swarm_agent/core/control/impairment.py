@@ -67,7 +67,7 @@ def find_move_time(view: View, node: Node | None, task: Task) -> int | None:
 def find_hold_time(view: View, node: Node | None, task: Task, now: int) -> int:
     """Return until when a task that does not run waits for the node that has its data; 0 if it does not.
 
-    Bind mounts are protected only by this. The scheduler keeps tasks with their named volumes for longer.
+    Only this keeps a cache with its bind mounts. The scheduler keeps other tasks with their data for longer.
     It also keeps a task with the owner of a replicated volume, whose failover a wait here would delay.
     """
     condition = node.get_condition(conditions.ENGINE_UNAVAILABLE) if node and is_impaired(node) else None

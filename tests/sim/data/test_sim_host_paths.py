@@ -267,9 +267,10 @@ def test_rollback_returns_to_the_earlier_directory():
         first = await locate(c)
         other = next(name for name in c.hosts if name not in first)
         await asyncio.sleep(20)
-        for path in ("/b", "/c"):
-            await deploy(c, db={"volumes": [f"{path}:/data"]} | pin(other))
-            await wait_for_update(c, "completed")
+        for path, left in (("/b", DATA), ("/c", "/b"), ("/c", "/c")):  # the last label confirms the rollback
+            settings = pin(other)["deploy"] | {"labels": {"swarm-agent.leave-data": left}}
+            await deploy(c, db={"volumes": [f"{path}:/data"], "deploy": settings})
+            await asyncio.sleep(30)
         assert await locate(c) == [other]
         await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1})
         await wait_for_update(c, "rollback_completed")

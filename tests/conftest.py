@@ -8,7 +8,7 @@ import sysconfig
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-pytest_plugins = ["tests.tiers", "tests.timeouts"]
+pytest_plugins = ["tests.tiers", "tests.timeouts", "tests.early_failures"]
 
 # Tests run ansible-playbook and others by name, also when the virtual environment is not activated.
 os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), os.environ.get("PATH", os.defpath)])

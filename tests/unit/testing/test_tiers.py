@@ -156,3 +156,10 @@ def test_thinned_product_has_every_pair_of_values(sizes, count):
     assert len(rows) == count
     for one, other in itertools.combinations(range(3), 2):
         assert len({(row[one], row[other]) for row in rows}) == sizes[one] * sizes[other]
+
+
+@pytest.mark.slow
+def test_verbose_run_prints_a_failure_before_the_next_test(project):
+    project(unit="def test_first(): assert 6 * 7 == 41\ndef test_second(): pass")
+    output = run_pytest("-vv", "-p", "tests.early_failures").stdout
+    assert "== 41" in output.partition("::test_second")[0]

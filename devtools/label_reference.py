@@ -5,11 +5,11 @@ from __future__ import annotations
 from devtools.daemon_reference import GENERATED
 from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER
 from swarm_agent.core.agent.tasks.pre_start import LABEL as PRE_START_LABEL
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels import handover, http_routes, options, volume_options
 from swarm_agent.core.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIONS
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, POOL_LABEL
+from swarm_agent.shared.durations import duration_text
 
 OWN = {
     LABEL_CLUSTER: "task containers",

@@ -38,6 +38,10 @@ def _parse(source: str) -> ast.Module:
     return ast.parse(source)
 
 
+def _list_sources(package: Path) -> list[Path]:
+    return sorted({*package.rglob("*.py"), *(package / "shared").rglob("*.py")})  # which may be a link
+
+
 def _list_classes(node: ast.AST) -> Iterator[ast.ClassDef]:
     """Like ``ast.walk``, but without the expressions, which are most nodes and define no class."""
     for child in ast.iter_child_nodes(node):
@@ -50,7 +54,7 @@ def _list_classes(node: ast.AST) -> Iterator[ast.ClassDef]:
 def shared_names(package: Path) -> list[str]:
     """A class name means one thing: no two public classes of the package share one."""
     found: defaultdict[str, list[str]] = defaultdict(list)
-    for path in sorted(package.rglob("*.py")):
+    for path in _list_sources(package):
         for node in _list_classes(_parse(path.read_text())):
             if not node.name.startswith("_"):
                 found[node.name].append(f"{path.relative_to(package.parent)}:{node.lineno}")
@@ -66,7 +70,7 @@ def find_read_sentences(package: Path) -> list[str]:
     return [
         f"{path.relative_to(package.parent)}:{line} compares or splits a sentence. "
         f"Decide on a code of core/objects/causes/codes.py; only {DECODER} reads sentences"
-        for path in sorted(package.rglob("*.py"))
+        for path in _list_sources(package)
         if path != package / DECODER and not _is_migration(path.relative_to(package))
         for line in _list_reading_lines(_parse(path.read_text()), path.relative_to(package))
     ]

@@ -16,11 +16,12 @@ def compute_version() -> str:
     The collection's ``_wheel.digest_sources`` computes the same digest on the controller.
     """
     package = Path(__file__).parent
-    paths = (
+    paths = {
         *package.rglob("[!.]*.py"),
+        *(package / "shared").rglob("[!.]*.py"),  # in a checkout, a link
         *package.rglob("[!.]*.lua"),
         *package.rglob("dashboard/assets/[!.]*"),
-    )
+    }
     digest = hashlib.sha256()
     for name in sorted(path.relative_to(package).as_posix() for path in paths):
         digest.update(name.encode() + b"\0" + hashlib.sha256((package / name).read_bytes()).digest())

@@ -31,8 +31,8 @@ from swarm_agent.cli.images.restore import add_target_options, open_repository
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, ProgressDisplay, Sight, watch
 from swarm_agent.core.objects.backup_key import new_backup_key, shown
-from swarm_agent.core.objects.text_files import decode_text
-from swarm_agent.core.system.bounded_read import MAX_BACKUP_BYTES, MAX_CONTENT_BYTES, InputTooLarge, read_file
+from swarm_agent.shared.bounded_read import MAX_BACKUP_BYTES, MAX_CONTENT_BYTES, InputTooLarge, read_file
+from swarm_agent.shared.text_files import decode_text
 
 STATE_BACKUP: Final = "/swarm-agent/state-backup"
 DEFAULT_MARK: Final = ".by-default"  # ends the name of a file with the SHA-256 of the backup beside it

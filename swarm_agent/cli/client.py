@@ -17,9 +17,9 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
-from swarm_agent.cli import release_check, repetition
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
 from swarm_agent.cli.links.ssh_options import parse_destination
+from swarm_agent.shared.client import release_check, repetition
 
 if TYPE_CHECKING:
     from swarm_agent.cli.manager_choice import ManagerChoice

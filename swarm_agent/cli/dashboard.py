@@ -27,7 +27,7 @@ from urllib.parse import parse_qs
 from swarm_agent.cli.client import ApiConnection, Failed, ManagerPath, add_command, explain_failure
 from swarm_agent.cli.links.link import LinkRefused
 from swarm_agent.cli.manager_choice import ManagerChoice
-from swarm_agent.cli.repetition import OUTCOME_UNKNOWN, Repetition
+from swarm_agent.shared.client.repetition import OUTCOME_UNKNOWN, Repetition
 
 PAGES: Final = "/swarm-agent/dashboard"
 KNOWN: Final = re.compile(

@@ -11,8 +11,8 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import Failed, Run, add_command, call
 from swarm_agent.cli.incidents import fold_findings, format_incident
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.spec.defaults import DAY
+from swarm_agent.shared.durations import parse_duration
 
 EXIT_FINDINGS = 3
 _TIMEOUT_S = 120.0  # the leader waits for slow nodes

@@ -6,8 +6,8 @@ import errno
 import sys
 
 from swarm_agent.cli.client import Failed
-from swarm_agent.core.objects.text_files import decode_text
-from swarm_agent.core.system.bounded_read import read_file, read_stream
+from swarm_agent.shared.bounded_read import read_file, read_stream
+from swarm_agent.shared.text_files import decode_text
 
 STANDARD_INPUT = "-"
 MAX_BYTES = 8 << 20

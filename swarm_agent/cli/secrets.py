@@ -12,7 +12,7 @@ from urllib.parse import quote
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.input_files import read_bytes
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.core.system.bounded_read import MAX_CONTENT_BYTES
+from swarm_agent.shared.bounded_read import MAX_CONTENT_BYTES
 
 _STACK_LABEL = "com.docker.stack.namespace"
 

@@ -26,8 +26,8 @@ from swarm_agent.cli.shared_options import add_force, add_show_values
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import hidden_values
 from swarm_agent.core.objects.spec.compose_words import format_variables
+from swarm_agent.shared import hidden_values
 
 _LONG_REASON = 80  # characters
 

@@ -44,8 +44,8 @@ from swarm_agent.cli.lookup import fetch_object, find_tasks
 from swarm_agent.cli.projects.log_scope import choose_scope
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.cli.watching import report_loss, wait_for_agent
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.durations import parse_duration
 
 CHUNK = 64 * 1024
 READ_SIZE = 256 << 10

@@ -15,9 +15,9 @@ import msgspec
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.stored.records import Generic
-from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.core.objects.underlay import WIREGUARD_PORT
 from swarm_agent.core.system.log_format import LOG_LEVELS
+from swarm_agent.shared.text_files import decode_text
 
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _ENTRY = re.compile(r"[0-9]+:[0-9a-f]{16}")

@@ -21,9 +21,9 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.objects.stored.records import HostFirewall, Node, Service
 from swarm_agent.core.store import View
-from swarm_agent.status import firewall_rules
+from swarm_agent.shared import firewall_rules
+from swarm_agent.shared.firewall_rules import CLOSED, DENIED, UNKNOWN, ClosedPorts, Firewall, InputRule
 from swarm_agent.status.findings import Finding, finding
-from swarm_agent.status.firewall_rules import CLOSED, DENIED, UNKNOWN, ClosedPorts, Firewall, InputRule
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:

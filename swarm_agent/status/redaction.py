@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from swarm_agent.core.objects.causes.sentences import CHECK_FAILS
-from swarm_agent.core.objects.spec.hidden_values import hide_in_error
+from swarm_agent.shared.hidden_values import hide_in_error
 
 MAX_LENGTH = 1000
 _BEFORE_OUTPUT = re.compile(

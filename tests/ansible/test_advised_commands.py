@@ -69,7 +69,7 @@ EXEMPT = {
     "images/builds/engine.py": "docker @?",
     "images/builds/project.py": "docker save",
     "stacks/compose/names.py": "docker compose calls",
-    "module_utils/_firewall_rules.py": "--permanent",
+    "module_utils/_shared/firewall_rules.py": "--permanent",
     "module_utils/_former_nodes.py": "--extra-vars",
     "module_utils/_haproxy.py": "--cacheonly",
     "plugin_utils/migration_plan.py": ("git", "ansible-playbook"),

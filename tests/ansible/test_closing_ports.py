@@ -12,7 +12,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _firewalls,
     _platforms,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils._firewall_rules import (
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.firewall_rules import (
     DENIED,
     LIMITED,
     OPEN,

@@ -133,7 +133,9 @@ def test_python_package_carries_the_collection(shell, repository):
 
 def test_wheel_lacks_no_file(tmp_path):
     build_wheel(ROOT, tmp_path)
-    expected = {*list_files(ROOT, "swarm_agent", ":!swarm_agent/docs"), *MANUAL}
+    shared = f"{COLLECTION}/plugins/module_utils/_shared"
+    expected = {*list_files(ROOT, "swarm_agent", ":!swarm_agent/docs", ":!swarm_agent/shared"), *MANUAL}
+    expected |= {name.replace(shared, "swarm_agent/shared") for name in list_files(ROOT, shared)}
     assert expected - read_wheel(next(tmp_path.glob("*.whl"))).keys() == set()
 
 
@@ -147,7 +149,10 @@ def test_setuptools_is_given_every_data_file():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]
     patterns = settings["package-data"]["swarm_agent"]
     declared = {path for pattern in patterns for path in (ROOT / "swarm_agent").glob(pattern)}
-    names = (*list_files(ROOT, "swarm_agent", ":!*.py", ":!swarm_agent/docs"), *MANUAL)
+    names = (
+        *list_files(ROOT, "swarm_agent", ":!*.py", ":!swarm_agent/docs", ":!swarm_agent/shared"),
+        *MANUAL,
+    )
     assert {ROOT / name for name in names} - declared == set()
 
 

@@ -6,11 +6,11 @@ import json
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _logins
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import docker_logins as _logins
 
-from swarm_agent.cli import docker_logins
 from swarm_agent.cli.client import Failed
 from swarm_agent.core.objects import registries
+from swarm_agent.shared.client import docker_logins
 from tests.ansible.in_process import Modules
 from tests.ansible.test_credentials import IMAGE, STACK, get_password, get_service
 from tests.unit.core.api.backend_double import play

@@ -4,7 +4,8 @@ import json
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
 from ansible_collections.swarm.cluster.plugins.plugin_utils import migration_plan
 from ansible_collections.swarm.cluster.plugins.plugin_utils.migration_plan import SwarmSurvey
 
@@ -135,7 +136,7 @@ def test_leases_on_other_or_refused_nodes_do_not_matter():
 def test_collection_and_agent_agree_on_the_previous_release():
     assert _upgrade.PREVIOUS_COMMIT == released.LATEST
     assert all(released.RECORDED[step.commit] == step.level for step in migration_plan.STEPS)
-    assert features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == _release_check.PREVIOUS
+    assert features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == release_check.PREVIOUS
     assert f"int < {features.PREVIOUS}\n" in (COLLECTION / "roles/swarm_agent/tasks/pin.yml").read_text()
 
 

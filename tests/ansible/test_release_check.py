@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _release_check
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
 
 from swarm_agent import cli
 from swarm_agent.core.api.api_socket import listening_at
@@ -59,8 +59,8 @@ def run(tmp_path, capsys):
 
 
 def test_clients_accept_the_previous_level():
-    assert _release_check.PREVIOUS == features.PREVIOUS
-    assert _release_check.is_accepted(dict(HEADERS)[_release_check.HEADER])
+    assert release_check.PREVIOUS == features.PREVIOUS
+    assert release_check.is_accepted(dict(HEADERS)[release_check.HEADER])
 
 
 @pytest.mark.parametrize(

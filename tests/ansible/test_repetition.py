@@ -5,11 +5,13 @@ import base64
 import http.client
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _repetition
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import repetition as _repetition
 
-from swarm_agent.cli import client, repetition
+from swarm_agent.cli import client
 from swarm_agent.core.api import write_keys
 from swarm_agent.core.api.routing import Where
+from swarm_agent.shared.client import repetition
 from swarm_agent.wiring.api import ROUTES
 from tests.unit.core.api.backend_double import play
 

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from swarm_agent.cli.client import call
-from swarm_agent.cli.stacks.project_files import read_mounts
+from swarm_agent.shared.client.project_files import read_mounts
 from tests.cluster.swarm_lab import SHELL
 from tests.cluster.test_contents import container, inside, lab  # noqa: F401
 

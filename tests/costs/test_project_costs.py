@@ -7,8 +7,8 @@ import yaml
 
 from swarm_agent.cli.projects.stack_name import find_declared_name
 from swarm_agent.images.builds.context import compute_context_digest
-from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.staging import stage_contexts
+from swarm_agent.shared.own_files import OwnFiles
 
 COUNT = 100
 

@@ -31,7 +31,6 @@ from swarm_agent.core.ca.tokens import new_token, parse_token
 from swarm_agent.core.manager import backup
 from swarm_agent.core.node.membership import MembershipRecord, save_membership
 from swarm_agent.core.objects.backup_key import shown
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.core.objects.gotemplate.parser import parse as parse_template
 from swarm_agent.core.objects.images import parse_image
@@ -49,6 +48,7 @@ from swarm_agent.core.rpc.messages import TYPES
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.core.store.snapshots import DamagedSnapshot
 from swarm_agent.core.store.writes import CannotApply
+from swarm_agent.shared.durations import parse_duration
 from swarm_agent.stacks.compose.sources import FilesNeeded, Sources
 from swarm_agent.stacks.compose.stack import read_stack
 from tests.lib.fake_disk import FakeDisk

@@ -29,7 +29,6 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.core.objects.durations import duration_text, parse_duration
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults, validate
 from swarm_agent.core.objects.spec.normalise import normalise
@@ -37,6 +36,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Generic, Node, Service, Task
 from swarm_agent.core.store import Change, Delete, Group
 from swarm_agent.data.operations.selection import accept_copies, select_claims, use_copy
+from swarm_agent.shared.durations import duration_text, parse_duration
 from tests.lib.model_cluster import GiB, ModelCluster
 
 

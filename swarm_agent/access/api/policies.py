@@ -14,9 +14,9 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.commands import SetPolicies
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.sizes import parse_size
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
+from swarm_agent.shared.sizes import parse_size
 
 PolicyDocument = dict[str, Any]
 _COUNTS = ("max_tasks", "max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")

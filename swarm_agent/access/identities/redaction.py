@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.ports import hide_holders
-from swarm_agent.core.objects.spec.hidden_values import hide_labels
 from swarm_agent.core.objects.spec.specs import (
     ContainerSpec,
     DriverSpec,
@@ -27,6 +26,7 @@ from swarm_agent.core.objects.spec.specs import (
 from swarm_agent.core.objects.stored.deployment_records import LEADER, Deployment, DeploymentAuthor
 from swarm_agent.core.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, ManagedVolume
+from swarm_agent.shared.hidden_values import hide_labels
 from swarm_agent.status.redaction import redact
 
 HIDDEN: Final = "***"

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from swarm_agent.cli.client import Failed, add_command
 from swarm_agent.cli.images.transport import open_store
-from swarm_agent.core.system.bounded_read import MAX_CONTENT_BYTES, read_file
+from swarm_agent.shared.bounded_read import MAX_CONTENT_BYTES, read_file
 
 if TYPE_CHECKING:
     from swarm_agent.data.backups.repository.restic import ResticRepository

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed
-from swarm_agent.core.objects.text_files import decode_text
+from swarm_agent.shared.text_files import decode_text
 
 if TYPE_CHECKING:
-    from swarm_agent.images.builds.own_files import OwnFiles
+    from swarm_agent.shared.own_files import OwnFiles
 
 FILE = "swarmctl.toml"
 VARIABLE = "COMPOSE_PROJECT_NAME"
@@ -77,7 +77,7 @@ def read_project() -> ProjectFile:
 
 def find_own_files() -> OwnFiles:
     """Return the recognizer of the swarm's files, with the inventories that this directory names."""
-    from swarm_agent.images.builds.own_files import OwnFiles  # noqa: PLC0415 - most commands send no files
+    from swarm_agent.shared.own_files import OwnFiles  # noqa: PLC0415 - most commands send no files
 
     named = os.environ.get("ANSIBLE_INVENTORY", "").split(",")
     with contextlib.suppress(Failed):  # it is reported where it selects the swarm

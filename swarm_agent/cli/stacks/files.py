@@ -12,7 +12,6 @@ from pathlib import Path
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, call
-from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
 from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
@@ -21,12 +20,13 @@ from swarm_agent.cli.projects.short_names import find_stack, may_set_variable
 from swarm_agent.cli.projects.stack_name import find_declared_name, find_project_name
 from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.notes import ProjectNote, print_or_hold
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.stacks.second_stack import confirm_second_stack
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.text_files import decode_text
-from swarm_agent.core.system.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
+from swarm_agent.shared.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
+from swarm_agent.shared.client.docker_logins import find_logins
+from swarm_agent.shared.client.project_files import read_mounts
+from swarm_agent.shared.text_files import decode_text
 from swarm_agent.stacks.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.stacks.compose.env_file import VariableUses, parse_env_file
 from swarm_agent.stacks.compose.nodes import ComposeError, Place

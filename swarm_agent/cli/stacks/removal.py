@@ -10,10 +10,10 @@ from typing import Any
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.shared_options import add_force
 from swarm_agent.cli.stacks.paths import to_stack_path
-from swarm_agent.cli.stacks.volume_removal import VolumeRemoval, VolumeRemovalError
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.cli.watching import TIMEOUT_S, poll
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client.volume_removal import VolumeRemoval, VolumeRemovalError
 
 
 def add_options(command: argparse.ArgumentParser) -> None:

@@ -11,8 +11,8 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import confirm, plain
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.durations import duration_text
 
 _DAY_S = 24 * 3600
 

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.progress import progress, step_of
 from swarm_agent.cli.terminal import plain
-from swarm_agent.cli.volumes import restart_wait
 from swarm_agent.cli.watching import EVERY_S
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client import restart_wait
 
 
 def wait_for_services(path: str, volume: Json) -> None:

@@ -13,9 +13,9 @@ from swarm_agent.core.http.server import HttpError, Request
 from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.commands import ListVolumeBackups, StartVolumeOperation
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy, parse_repository
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
+from swarm_agent.shared.durations import parse_duration
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")  # Docker's rule
 _BACKUP_ID = re.compile(r"latest|[0-9a-f]{4,64}")

@@ -22,7 +22,6 @@ from typing import NamedTuple
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.leases import LONG_FENCE_S
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -30,6 +29,7 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
 from swarm_agent.data.failover import leasing, owners, readiness, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed
+from swarm_agent.shared.durations import duration_text
 
 QUIET = 10 * SECOND  # after a broken owner's writers have ended: time for a restart, or a last snapshot
 _MANUAL = "it does not fail over automatically"

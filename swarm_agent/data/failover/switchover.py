@@ -12,13 +12,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.feasibility import state_of
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
+from swarm_agent.shared.durations import duration_text
 
 
 class Switchover(NamedTuple):

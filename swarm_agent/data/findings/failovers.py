@@ -11,7 +11,6 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.core.control.stack_members import list_services
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.spec.defaults import DAY, HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
@@ -22,6 +21,7 @@ from swarm_agent.data.failover import readiness, rules, writes
 from swarm_agent.data.kinds.failover import get_running_failover
 from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.operations import advice
+from swarm_agent.shared.durations import duration_text
 
 
 class DueFailover(NamedTuple):

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects import backup_choice
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.findings import INFO, WARNING, Severity
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
@@ -31,6 +30,7 @@ from swarm_agent.data.failover import leasing, owners, readiness, standby_needs
 from swarm_agent.data.findings import failovers
 from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.operations import advice, former_owners
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.status.findings import CODES, Finding, finding
 
 _WAITS = "an automatic failover would wait, because"

@@ -19,7 +19,6 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
@@ -36,6 +35,7 @@ from swarm_agent.data.engine.planning import OperationPlanner
 from swarm_agent.data.failover import readiness, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed
 from swarm_agent.data.placement import fit
+from swarm_agent.shared.durations import duration_text
 
 
 def plan_failover(

@@ -11,12 +11,12 @@ from swarm_agent.core.agent.engine.images import Images
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.examination import Trouble
-from swarm_agent.core.objects.spec.hidden_values import hide_in_error
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.rpc.messages import PathsChecked, PathsWanted
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import cancel_tasks
 from swarm_agent.data.node.path_check import InspectPath, PathChecker
+from swarm_agent.shared.hidden_values import hide_in_error
 
 log = logging.getLogger(__name__)
 

@@ -28,7 +28,6 @@ from datetime import UTC, datetime
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import at_work, lost_node
 from swarm_agent.core.objects.causes import decoder
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
@@ -52,6 +51,7 @@ from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import former_owners
 from swarm_agent.data.placement import fit
 from swarm_agent.data.placement.fit import MisfitKind
+from swarm_agent.shared.durations import duration_text
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
 MAX_UNRECORDED = 3  # copies that one message offers

@@ -14,7 +14,6 @@ from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.start_order import choose_settings
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import live
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.images import shorten_digest
@@ -40,6 +39,7 @@ from swarm_agent.diagnostics.findings.explain import (
     standing,
 )
 from swarm_agent.diagnostics.views.overview import ServiceFact, host_name, service_fact
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.status.task_facts import Fact, TaskFact, node_name, reason_text, task_fact
 
 MAX_ATTEMPTS = 10  # on a service's page

@@ -28,7 +28,6 @@ from swarm_agent.core.control.tasks import at_work, draining, live, lost_node, m
 from swarm_agent.core.control.work_queue import Quarantine
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.databases.directories import is_server
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.labels.options import options
@@ -43,6 +42,7 @@ from swarm_agent.data.map import claims, task_data
 from swarm_agent.data.placement import single_writer
 from swarm_agent.data.placement.volume_affinity import choose_node
 from swarm_agent.diagnostics.findings import autoscaling
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.deployments.rollback_hold import UpgradeHold
 from swarm_agent.stacks.deployments.service_state import (
     ServiceState,

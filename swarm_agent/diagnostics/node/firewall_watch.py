@@ -22,7 +22,7 @@ from swarm_agent.core.objects.stored.records import FirewallRule, HostFirewall, 
 from swarm_agent.core.system import ticks
 from swarm_agent.core.system.programs import build_minimal_environment
 from swarm_agent.core.system.supervision import LoopFunction
-from swarm_agent.status.firewall_rules import Firewall, Run, read_firewall
+from swarm_agent.shared.firewall_rules import Firewall, Run, read_firewall
 
 POLL_S = 5.0
 RELIST_S = 60.0

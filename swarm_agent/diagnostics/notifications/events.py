@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.spec.defaults import HOUR
 from swarm_agent.core.objects.stored.notification_records import MessageKind
@@ -21,6 +20,7 @@ from swarm_agent.core.objects.stored.volume_records import VolumeOperation
 from swarm_agent.core.store import Store
 from swarm_agent.data.departures.losses import format_time
 from swarm_agent.data.map import data_map, managed
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.deployments import service_state
 
 MEMORY = 24 * HOUR

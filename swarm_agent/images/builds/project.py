@@ -33,10 +33,10 @@ from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageR
 from swarm_agent.images.builds.inputs import BuildSources, InputReader, combine_sources
 from swarm_agent.images.builds.manifests import summarise_config, summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
-from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.staging import stage_contexts
 from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
 from swarm_agent.images.builds.upload import Uploader, UploadProgress
+from swarm_agent.shared.own_files import OwnFiles
 
 _UNBUILT = f"sha256:{'0' * 64}"  # a plan accepts a digest that has not been uploaded
 _REFUSALS = (400, 404, 409, 413, 500, 501)

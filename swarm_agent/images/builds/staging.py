@@ -17,8 +17,8 @@ from pathlib import Path
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.images.builds.context import list_context
 from swarm_agent.images.builds.errors import ImageError
-from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.private_files import ContextUse, has_variables, locate_files, select_omitted
+from swarm_agent.shared.own_files import OwnFiles
 
 
 @contextlib.contextmanager

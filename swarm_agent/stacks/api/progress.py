@@ -17,7 +17,6 @@ from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.start_order import choose_settings
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -28,6 +27,7 @@ from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import hidden_files, volume_data, volumes
 from swarm_agent.https.control import maintenance
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,

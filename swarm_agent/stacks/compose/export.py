@@ -12,7 +12,6 @@ import yaml
 from msgspec.structs import replace
 
 from swarm_agent.core.objects import kept_volumes
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.options import DEFAULTS, NAMES, RESTART
@@ -36,6 +35,7 @@ from swarm_agent.core.objects.spec.specs import (
     TmpfsOptions,
     UpdateConfig,
 )
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.compose import stack_defaults
 from swarm_agent.stacks.compose.conventions import may_finish
 from swarm_agent.stacks.compose.nodes import unquoted_value

@@ -7,9 +7,9 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.errors import Conflict
-from swarm_agent.core.objects.sizes import parse_size
+from swarm_agent.shared.durations import parse_duration
+from swarm_agent.shared.sizes import parse_size
 from swarm_agent.stacks.compose.budget import count_bytes
 from swarm_agent.stacks.compose.nodes import Place, Scalar, YamlNode, scalar_text
 from swarm_agent.stacks.compose.sources import Reading, Remark

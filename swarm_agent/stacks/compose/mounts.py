@@ -7,9 +7,9 @@ import shlex
 import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
-from swarm_agent.core.objects.sizes import parse_size
 from swarm_agent.core.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
 from swarm_agent.core.objects.volumes import TEMPLATED
+from swarm_agent.shared.sizes import parse_size
 from swarm_agent.stacks.compose.fields import ComposeFields, parse_mode
 from swarm_agent.stacks.compose.host_paths import note_bind
 from swarm_agent.stacks.compose.names import Declared, StackNames

@@ -11,7 +11,7 @@ from swarm_agent.core.objects.errors import Conflict
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
 from swarm_agent.core.objects.labels.recommended import DOCKER
 from swarm_agent.core.objects.spec.specs import ProjectInputs, ServiceSpec
-from swarm_agent.core.objects.text_files import decode_text
+from swarm_agent.shared.text_files import decode_text
 from swarm_agent.stacks.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.stacks.compose.env_file import SharedEnvFile, VariableUses
 from swarm_agent.stacks.compose.nodes import ComposeError, Place

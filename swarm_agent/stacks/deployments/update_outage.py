@@ -16,13 +16,13 @@ from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.slot import newest
 from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, START_TIMEOUT
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
+from swarm_agent.shared.durations import duration_text
 
 UPGRADE_OUTAGE = 2 * MINUTE
 UNHEALTHY_OUTAGE = 90 * SECOND

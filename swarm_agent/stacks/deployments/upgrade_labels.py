@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL, TASK_LABEL, UPGRADE_DEADLINE
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.data_mounts import has_state, list_of_service
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.options import START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
+from swarm_agent.shared.durations import duration_text
 
 
 def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:

@@ -39,7 +39,6 @@ from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import PAUSED_ON_REQUEST
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -47,6 +46,7 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.deployment_records import DeployedService, ServiceResult
 from swarm_agent.core.objects.stored.records import Service, Stack, Task, UpdateStatus
 from swarm_agent.core.store import View, slot_index_key
+from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import (
     has_replaced_worker,

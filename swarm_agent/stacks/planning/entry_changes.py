@@ -16,8 +16,8 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels import host_paths, port_addresses
 from swarm_agent.core.objects.labels.options import PREFIX, PROJECT_FILES
 from swarm_agent.core.objects.spec import contents, defaults, project_files
-from swarm_agent.core.objects.spec.hidden_values import hide_credentials
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, PortConfig, ServiceSpec
+from swarm_agent.shared.hidden_values import hide_credentials
 from swarm_agent.stacks.compose.relative.paths import recover_path
 
 _CONTAINER = "TaskTemplate.ContainerSpec"

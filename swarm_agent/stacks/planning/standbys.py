@@ -11,7 +11,6 @@ from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.commands import ApplyStack
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.kept_volumes import AFFINITY, complete_spec, list_local_data
@@ -35,6 +34,7 @@ from swarm_agent.data.findings import failovers
 from swarm_agent.data.findings.managed_volumes import is_broken, list_group_gaps
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
+from swarm_agent.shared.durations import duration_text
 
 _MAX_GROUPS = 100  # in a report; each replica may have its own
 

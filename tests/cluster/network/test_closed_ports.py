@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from swarm_agent.status import firewall_rules
-from swarm_agent.status.firewall_rules import CLOSED, DENIED, LIMITED
+from swarm_agent.shared import firewall_rules
+from swarm_agent.shared.firewall_rules import CLOSED, DENIED, LIMITED
 from tests.cluster.network.firewalls import Firewalld, Ufw
 from tests.cluster.network.lab import until
 from tests.cluster.network.test_port_probe import Network

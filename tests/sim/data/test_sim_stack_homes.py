@@ -11,10 +11,10 @@ import pytest
 
 from swarm_agent.cli import client, doctor
 from swarm_agent.cli.stacks import changes, moves
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.volumes import operations
 from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.diagnostics.findings import what_if
+from swarm_agent.shared.client.project_files import read_mounts
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError

@@ -7,11 +7,11 @@ from collections import defaultdict
 
 import pytest
 
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.objects.kept_volumes import build_name
 from swarm_agent.core.objects.labels.http_routes import PROXY_LABEL
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, NO_STANDBY, PREFIX
 from swarm_agent.data.failover.standby_needs import list_shortfalls
+from swarm_agent.shared.client.project_files import read_mounts
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_volumes import SimVolumes

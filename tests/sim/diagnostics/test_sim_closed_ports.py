@@ -3,7 +3,7 @@
 import asyncio
 
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.status.firewall_rules import DENIED, LIMITED, OPEN, Firewall, InputRule
+from swarm_agent.shared.firewall_rules import DENIED, LIMITED, OPEN, Firewall, InputRule
 from tests.lib.sim_cluster import service_spec, simulation
 
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from swarm_agent.cli.stacks.project_files import read_mounts
+from swarm_agent.shared.client.project_files import read_mounts
 from tests.lib.levels import NEWEST
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError

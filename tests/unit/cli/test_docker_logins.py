@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from swarm_agent.cli.docker_logins import find_logins
+from swarm_agent.shared.client.docker_logins import find_logins
 
 
 @pytest.fixture

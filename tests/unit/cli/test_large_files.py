@@ -8,8 +8,8 @@ import pytest
 
 from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.spec import contents
-from swarm_agent.core.system import bounded_read
 from swarm_agent.data.backups.api.backup import MAX_ARCHIVE
+from swarm_agent.shared import bounded_read
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import play
 from tests.unit.data.backups.api.test_state_backup_commands import fail

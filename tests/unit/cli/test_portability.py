@@ -27,10 +27,10 @@ def test_client_imports_only_portable_modules():
     def list_children(package):
         return {name.rpartition(".")[2] for name in modules if name.rpartition(".")[0] == package}
 
-    assert list_children("swarm_agent") == {"cli", "core", "images", "stacks"}
+    assert list_children("swarm_agent") == {"cli", "core", "images", "shared", "stacks"}
     assert list_children("swarm_agent.core") == {"http", "objects", "system"}
     assert list_children("swarm_agent.core.http") == {"multiplexing"}
-    assert list_children("swarm_agent.core.system") == {"bounded_read", "log_format", "sockets", "waiting"}
+    assert list_children("swarm_agent.core.system") == {"log_format", "sockets", "waiting"}
     assert list_children("swarm_agent.images") == {"builds"}
     assert list_children("swarm_agent.stacks") == {"compose"}
     assert not {"uvloop", "grpc", "ctypes"} & set(modules)

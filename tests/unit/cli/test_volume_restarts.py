@@ -4,7 +4,8 @@ from unittest import mock
 import pytest
 
 from swarm_agent.cli.client import AgentUnavailable
-from swarm_agent.cli.volumes import operations, restart_wait, restarts
+from swarm_agent.cli.volumes import operations, restarts
+from swarm_agent.shared.client import restart_wait
 
 STARTING = {"Name": "db", "State": "starting", "Reason": "starting", "Running": 0, "Wanted": 1}
 STARTING |= {"Job": None, "Message": "", "Outdated": 0}

@@ -8,7 +8,7 @@ from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import FirewallRule, HostFirewall, Node, NodeDescription
 from swarm_agent.diagnostics.node import firewall_watch
-from swarm_agent.status.firewall_rules import (
+from swarm_agent.shared.firewall_rules import (
     CLOSED,
     DENIED,
     LIMITED,

@@ -7,10 +7,10 @@ import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from swarm_agent.core.objects.durations import duration_text, parse_duration
 from swarm_agent.core.objects.labels.options import DEFAULTS, START_TIMEOUT
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.shared.durations import duration_text, parse_duration
 
 DEFAULT_START_TIMEOUT = 5 * MINUTE
 

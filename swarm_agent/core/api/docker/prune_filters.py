@@ -12,8 +12,8 @@ from swarm_agent.core.api.filters import Filters, label_matches, parse_filters
 from swarm_agent.core.http.server import HttpError, Request
 from swarm_agent.core.network.host.engine_networks import OPTION
 from swarm_agent.core.objects.commands import PruneNetworks
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.shared.durations import parse_duration
 
 _KEYS = ("label", "label!", "until")
 _SECONDS = re.compile(r"\d{1,12}(?:\.\d{1,9})?")

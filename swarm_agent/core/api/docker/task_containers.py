@@ -10,7 +10,7 @@ from swarm_agent.core.agent.tasks.tmpfs_files import FOLDER
 from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.network.state_files import HOSTS, RESOLV
 from swarm_agent.core.objects.labels.secret_env import list_secret_variables
-from swarm_agent.core.objects.spec.hidden_values import HIDDEN
+from swarm_agent.shared.hidden_values import HIDDEN
 
 
 def restore_task_settings(shown: dict[str, Any], view: NetworkView | None) -> None:

@@ -18,9 +18,9 @@ from swarm_agent.core.objects.commands import (
     SetRegistryAuth,
 )
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.hidden_values import HIDDEN
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.shared.hidden_values import HIDDEN
 
 MAX_PARALLEL = 1000  # tasks of one service that may move at a time
 

@@ -17,10 +17,10 @@ from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.tasks import aim, at_work, live, observe, stopped
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Reason, Service, Task
+from swarm_agent.shared.durations import duration_text
 
 REASON = "timeout"
 

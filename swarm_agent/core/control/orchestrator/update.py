@@ -43,12 +43,12 @@ from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.core.objects.causes.sentences import format_update_stop
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Revision, Service, Task, UpdateStatus
+from swarm_agent.shared.durations import duration_text
 
 GOING = ("updating", "rollback_started")
 

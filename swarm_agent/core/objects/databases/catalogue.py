@@ -1,7 +1,7 @@
 """The databases that the swarm recognizes, by their servers and by their files.
 
 Each field serves the decisions that its comment names. Most of them can refuse a deployment or a backup, so
-a new value needs an upgrade note. The collection's ``_project_files.py`` has a generated copy of
+a new value needs an upgrade note. ``shared/client/project_files.py`` has a generated copy of
 ``list_markers``, ``list_files`` and ``list_headers``: see
 ``tests/unit/data/backups/methods/test_catalogue.py``.
 """

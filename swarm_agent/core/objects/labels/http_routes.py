@@ -15,8 +15,8 @@ import unicodedata
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from swarm_agent.core.objects.durations import duration_text, parse_duration
 from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.shared.durations import duration_text, parse_duration
 
 PREFIX: Final = "swarm-agent.http."
 HOSTS_LABEL: Final = f"{PREFIX}hosts"

@@ -16,7 +16,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import autoscale_options, http_routes, readiness, volume_options
 from swarm_agent.core.objects.labels.declarations import (
@@ -38,6 +37,7 @@ from swarm_agent.core.objects.labels.label_types import (
 from swarm_agent.core.objects.labels.port_addresses import AddressEntry
 from swarm_agent.core.objects.labels.secret_env import SecretVariables
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.shared.durations import parse_duration
 
 PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)

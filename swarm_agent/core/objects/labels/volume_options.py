@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.core.objects.durations import duration_text, parse_duration
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.leases import LEASE_S
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.shared.durations import duration_text, parse_duration
 
 PREFIX = "swarm-agent.volume."
 TARGET_LABEL = f"{PREFIX}backup.target"

@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.images import shorten_digest
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import hidden_values
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
+from swarm_agent.shared import hidden_values
+from swarm_agent.shared.durations import duration_text
 
 _CONTAINER = "TaskTemplate.ContainerSpec."
 # The beginnings of paths. The first that matches is replaced.

@@ -131,7 +131,7 @@ class HeldPort(Part, frozen=True, kw_only=True):
 
 
 class FirewallRule(Part, frozen=True, kw_only=True):
-    """As ``status.firewall_rules.InputRule``."""
+    """As ``shared.firewall_rules.InputRule``."""
 
     action: str
     protocol: str = ""
@@ -143,7 +143,7 @@ class FirewallRule(Part, frozen=True, kw_only=True):
 
 
 class HostFirewall(Part, frozen=True, kw_only=True):
-    """A host's active ufw or firewalld, as ``status.firewall_rules.Firewall``."""
+    """A host's active ufw or firewalld, as ``shared.firewall_rules.Firewall``."""
 
     name: str
     rules: tuple[FirewallRule, ...] = ()

@@ -5,13 +5,13 @@ from __future__ import annotations
 from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.objects.backup_credentials import locate_repository
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.volume_options import STATE_REPOSITORY
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import StateBackup
 from swarm_agent.core.store import View
 from swarm_agent.data.api.volume_views import VolumeBackupView, show_backup
 from swarm_agent.data.backups.control import state_backups
+from swarm_agent.shared.durations import duration_text
 
 
 class StateBackupRequested(ApiAnswer, frozen=True, kw_only=True):

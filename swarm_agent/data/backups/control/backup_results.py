@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.data.backups.control import health as backup_health
 from swarm_agent.data.backups.control import verification
+from swarm_agent.shared.durations import duration_text
 
 _DAY = 24 * HOUR
 

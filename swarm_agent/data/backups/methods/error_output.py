@@ -11,7 +11,7 @@ from typing import Any
 from swarm_agent.core.objects.backup_credentials import redact
 from swarm_agent.core.objects.labels.secret_env import list_secret_variables
 from swarm_agent.core.objects.spec.contents import SECRETS_FOLDER
-from swarm_agent.core.objects.spec.hidden_values import hide_credentials
+from swarm_agent.shared.hidden_values import hide_credentials
 
 MIN_LENGTH = 4  # shorter values, such as "1" or "yes", are switches and also occur in error codes
 MAX_FILE_SIZE = 4096

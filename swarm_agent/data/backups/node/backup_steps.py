@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from swarm_agent.core.config import IMAGE_FOLDER
 from swarm_agent.core.node.leader_calls import LeaderCalls
 from swarm_agent.core.objects import backup_choice
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -67,6 +66,7 @@ from swarm_agent.data.node.step_traits import get_traits
 from swarm_agent.data.node.storage import VolumeStorage
 from swarm_agent.data.node.transfers import Progress
 from swarm_agent.data.node.volume_support import CACHE_FOLDER, FROZEN_FOLDER
+from swarm_agent.shared.durations import duration_text
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.objects import backup_choice
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
@@ -26,6 +25,7 @@ from swarm_agent.data.backups.node.image_backup import ImageStaging
 from swarm_agent.data.backups.repository import image_snapshots, retention, state_archive
 from swarm_agent.data.backups.repository.restic import RepositoryDamaged, RepositoryMissing, ResticRepository
 from swarm_agent.data.node.processes import VolumeError
+from swarm_agent.shared.durations import duration_text
 
 MAX_NAMED = 3
 

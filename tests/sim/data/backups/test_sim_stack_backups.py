@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
+from swarm_agent.shared.client.project_files import read_mounts
 from tests.lib.fake_engine import Program
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError

@@ -9,7 +9,7 @@ import pytest
 from ansible.module_utils.basic import AnsibleModule
 
 from swarm_agent import cli
-from swarm_agent.core.objects.spec import hidden_values
+from swarm_agent.shared import hidden_values
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import with_nodes

@@ -16,8 +16,8 @@ from swarm_agent.core.objects.labels.options import (
     find_label,
     find_new_label,
 )
-from swarm_agent.core.objects.spec import hidden_values
 from swarm_agent.core.objects.spec.specs import STEP_LABEL, ServiceSpec, TaskTemplate
+from swarm_agent.shared import hidden_values
 
 
 @pytest.mark.parametrize("part", ["rule", "secrecy", "effect"])

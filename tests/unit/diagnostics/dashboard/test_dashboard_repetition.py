@@ -7,11 +7,11 @@ from urllib.parse import urlencode
 
 import pytest
 
-from swarm_agent.cli import repetition
 from swarm_agent.cli.dashboard import DO, PAGES
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import NoLeader, Unavailable
 from swarm_agent.diagnostics.api.dashboard import dashboard_actions
+from swarm_agent.shared.client import repetition
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import create, image, update, with_nodes
 from tests.unit.diagnostics.dashboard.test_dashboard import door_to, enter, get

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.cli.identities.context_file import _pack
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.manager import backup
 from swarm_agent.core.objects.backup_key import shown
 from swarm_agent.images.builds.context import compute_context_digest, list_context
 from swarm_agent.images.builds.errors import ImageError
-from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.staging import stage_contexts
+from swarm_agent.shared.client.project_files import read_mounts
+from swarm_agent.shared.own_files import OwnFiles
 
 HEAD = backup.BackupHeader(
     version=1, cluster_id="a" * 25, created=0, index=1, feature_level=1, release="", salt=b"s" * 16

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.objects import features
+from swarm_agent.shared.client.project_files import read_mounts
 from tests.unit.stacks.api import test_relative_mounts
 from tests.unit.stacks.api.test_writable_mounts import start, start_and_survey
 

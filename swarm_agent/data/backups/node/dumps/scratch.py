@@ -22,7 +22,6 @@ from typing import NamedTuple
 
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.objects.databases import servers
-from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -43,6 +42,7 @@ from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage
 from swarm_agent.data.node.transfers import Progress
 from swarm_agent.data.node.volume_steps import LOAD_FOLDER
+from swarm_agent.shared.durations import duration_text
 
 log = logging.getLogger(__name__)
 

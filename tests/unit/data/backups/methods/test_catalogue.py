@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.cli.stacks import project_files
 from swarm_agent.core.objects.databases import catalogue
 from swarm_agent.data.backups.methods import signatures
 from swarm_agent.data.node.foreign_data.host_files import read_facts
+from swarm_agent.shared.client import project_files
 
 COPY = re.compile(
     r"(?<=# Generated from swarm_agent/core/objects/databases/catalogue.py.\n).*?(?=# End)", re.DOTALL

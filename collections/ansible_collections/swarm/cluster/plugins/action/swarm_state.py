@@ -12,8 +12,8 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils._own_files import read_cluster_id
-from ansible_collections.swarm.cluster.plugins.module_utils._text_files import decode_text
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import read_cluster_id
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.text_files import decode_text
 from ansible_collections.swarm.cluster.plugins.plugin_utils import backup_keys
 from ansible_collections.swarm.cluster.plugins.plugin_utils.secret_arguments import run_with_secrets
 from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import show_on_terminal

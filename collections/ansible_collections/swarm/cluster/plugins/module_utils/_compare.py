@@ -10,7 +10,7 @@ from __future__ import annotations
 import copy
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils._durations import duration_text
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.durations import duration_text
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 

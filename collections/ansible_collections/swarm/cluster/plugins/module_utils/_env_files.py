@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import (
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.bounded_read import (
     MAX_PROJECT_FILE_BYTES,
     read_file,
 )

@@ -12,12 +12,12 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _content_versions,
-    _hidden_values,
     _kept_labels,
     _service,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, plain
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 
 Json = dict[str, Any]
 Path = tuple[str, ...]
@@ -74,7 +74,7 @@ def _name_by(key: str) -> Callable[[list[Json]], Iterable[str]]:
 # How to name the entries of a list or map.
 _ENTRIES: dict[Path, Callable[[Any], Iterable[str]]] = {
     **dict.fromkeys((*_MAPS, (*_CONTAINER, "Groups"), (*_CONTAINER, "Hosts")), list),
-    (*_CONTAINER, "Env"): lambda env: (one[0] for one in _hidden_values.compare_variables(env, ())),
+    (*_CONTAINER, "Env"): lambda env: (one[0] for one in hidden_values.compare_variables(env, ())),
     (*_CONTAINER, "Mounts"): _name_mounts,
     (*_CONTAINER, "Secrets"): _name_by("SecretName"),
     (*_CONTAINER, "Configs"): _name_by("ConfigName"),

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.hidden_values import HIDDEN
 
 # The options that only name or address an object.
 NAMES = frozenset(

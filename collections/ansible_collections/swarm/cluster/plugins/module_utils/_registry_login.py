@@ -8,8 +8,8 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
-from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN, NEW, OLD
-from ansible_collections.swarm.cluster.plugins.module_utils._logins import HUB_NAMES
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import HUB_NAMES
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.hidden_values import HIDDEN, NEW, OLD
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]

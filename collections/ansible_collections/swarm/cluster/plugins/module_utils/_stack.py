@@ -9,14 +9,15 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
-from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
+from ansible_collections.swarm.cluster.plugins.module_utils import _env_files
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
-from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
-from ansible_collections.swarm.cluster.plugins.module_utils._own_files import OwnFiles
-from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
@@ -152,10 +153,10 @@ def _content(path):
 def list_variables(changes):
     """The names of the changed variables, by service."""
     return {
-        change["Name"]: [name for name, _old, _new in _hidden_values.compare_variables(field["Before"], field["After"])]
+        change["Name"]: [name for name, _old, _new in hidden_values.compare_variables(field["Before"], field["After"])]
         for change in changes
         for field in change.get("Changes") or ()
-        if _hidden_values.is_environment(field["Path"])
+        if hidden_values.is_environment(field["Path"])
     }
 
 
@@ -166,10 +167,10 @@ def halves(changes, show_values=False, has_secrets=False):
         key = "%s %s" % (change["Kind"], change["Name"])
         fields = change.get("Changes") or ()
         if has_secrets or not show_values:
-            fields = _hidden_values.hide_fields(fields)
+            fields = hidden_values.hide_fields(fields)
         if has_secrets:  # any field may have one, and Ansible masks only its current value, not the one that it replaces
-            hidden = {"Before": _hidden_values.OLD, "After": _hidden_values.NEW}
-            fields = [field if _hidden_values.is_environment(field["Path"]) else dict(field, **hidden) for field in fields]
+            hidden = {"Before": hidden_values.OLD, "After": hidden_values.NEW}
+            fields = [field if hidden_values.is_environment(field["Path"]) else dict(field, **hidden) for field in fields]
         if change["Action"] != "create":
             before[key] = {field["Path"]: field["Before"] for field in fields}
         if change["Action"] != "remove":

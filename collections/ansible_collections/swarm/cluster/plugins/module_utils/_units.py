@@ -6,8 +6,8 @@ from __future__ import annotations
 import re
 
 from ansible.module_utils.common.warnings import warn
-from ansible_collections.swarm.cluster.plugins.module_utils._durations import parse_duration
-from ansible_collections.swarm.cluster.plugins.module_utils._sizes import parse_size
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.durations import parse_duration
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.sizes import parse_size
 
 
 class Invalid(Exception):

@@ -17,8 +17,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
     _process,
-    _release_check,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
 
 AGENT = "swarm-agent.service"
 SOCKET = "/run/swarm-agent/docker.sock"
@@ -51,7 +51,7 @@ def read_membership() -> dict[str, Any]:
 def is_too_old(version: str) -> bool:
     """Whether a version, or the name of its directory, belongs to a release before the previous one."""
     release = re.match(r"(\d+)\.(\d+)", version)
-    return release is not None and tuple(map(int, release.groups())) < _release_check.OLDEST_RELEASE
+    return release is not None and tuple(map(int, release.groups())) < release_check.OLDEST_RELEASE
 
 
 def find_running() -> str:
@@ -77,7 +77,7 @@ def inspect_migration(directory: Path, running: str, level: int | None) -> dict[
     is_held_back = membership.get("role") == "manager" and _has_low_pin(_read(CONFIGURATION))
     is_old = is_held_back or is_too_old(running) or is_too_old(find_installed(directory))
     return {
-        "is_due": bool(membership) and (is_old or (level is not None and level < _release_check.PREVIOUS)),
+        "is_due": bool(membership) and (is_old or (level is not None and level < release_check.PREVIOUS)),
         "is_unfinished": bool(membership) and (STATE / MIGRATION).exists(),
         "has_started": bool(membership) and has_started(running),
     }
@@ -92,7 +92,7 @@ def _read(path: Path) -> str:
 
 def _has_low_pin(configuration: str) -> bool:
     pin = _PIN.search(configuration)
-    return pin is not None and 0 < int(pin[1]) < _release_check.PREVIOUS
+    return pin is not None and 0 < int(pin[1]) < release_check.PREVIOUS
 
 
 def is_heartbeat_held(agent: Any) -> bool:

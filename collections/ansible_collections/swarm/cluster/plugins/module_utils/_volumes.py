@@ -9,8 +9,9 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _restart_wait
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import restart_wait
 
 Json = dict[str, Any]
 PATH = "/swarm-agent/volumes"
@@ -134,9 +135,9 @@ class VolumeClient:
         began = time.monotonic()
         while True:
             (progress,) = self.client.get("/swarm-agent/progress", {"services": name})
-            if _restart_wait.is_running(progress):
+            if restart_wait.is_running(progress):
                 return ""
-            if _restart_wait.is_overdue(progress, time.monotonic() - began):
+            if restart_wait.is_overdue(progress, time.monotonic() - began):
                 waits_for = progress["WaitsFor"]
                 return f"it {waits_for}" if waits_for else progress["Message"] or progress["State"]
             time.sleep(POLL_S)

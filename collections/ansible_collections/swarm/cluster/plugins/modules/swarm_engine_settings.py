@@ -118,7 +118,8 @@ import re
 import socket
 import tempfile
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values, _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _process
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # Reverting one of these would hide the host's images, containers and volumes.
@@ -259,8 +260,8 @@ class SettingsModule:
         """A file's text for the diff, without the passwords of proxies and the tokens of log drivers."""
         if path != self.settings_path:
             return text or ""
-        text = re.sub(r'("[^"]*(?:token|password|secret|key)"\s*:\s*)"(?:[^"\\]|\\.)*"', r'\1"%s"' % _hidden_values.HIDDEN, text or "")
-        return _hidden_values.hide_credentials(text)
+        text = re.sub(r'("[^"]*(?:token|password|secret|key)"\s*:\s*)"(?:[^"\\]|\\.)*"', r'\1"%s"' % hidden_values.HIDDEN, text or "")
+        return hidden_values.hide_credentials(text)
 
     def text(self, settings, record):
         """The new text of the settings file: the original text if the settings are the original ones, None if there was no file."""

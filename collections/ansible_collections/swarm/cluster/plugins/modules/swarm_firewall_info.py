@@ -91,12 +91,12 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
-    _firewall_rules,
     _firewalls,
     _port_addresses,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import firewall_rules
 
 Json = dict[str, Any]
 _PORTS = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?")
@@ -138,7 +138,7 @@ def is_local(labels: dict[str, str], protocol: str, port: Json) -> bool:
 
 def parse(text: str) -> set[tuple[str, int]]:
     match = _PORTS.fullmatch(text)
-    if not match or not 0 < int(match[1]) <= int(match[2] or match[1]) <= _firewall_rules.LAST_PORT:
+    if not match or not 0 < int(match[1]) <= int(match[2] or match[1]) <= firewall_rules.LAST_PORT:
         raise ValueError(f"{text!r} is not a port such as 5432, 53/udp or 8000-8010/tcp")
     return {(match[3] or "tcp", number) for number in range(int(match[1]), int(match[2] or match[1]) + 1)}
 
@@ -150,7 +150,7 @@ def run(line: str) -> str:
     return str(done.stdout)
 
 
-def find_closing(params: Json, firewalls: list[_firewall_rules.Firewall]) -> Json:
+def find_closing(params: Json, firewalls: list[firewall_rules.Firewall]) -> Json:
     accepted = {port for text in params["accepted"] for port in parse(text)}
     by_service: dict[str, set[tuple[str, int]]] = {}
     for one in params["published"]:
@@ -160,9 +160,9 @@ def find_closing(params: Json, firewalls: list[_firewall_rules.Firewall]) -> Jso
     for listed in firewalls:
         firewall = listed._replace(has_ipv6=listed.has_ipv6 and params["ipv6"])
         for service, keys in sorted(by_service.items()):
-            for closed in _firewall_rules.find_closed(firewall, keys - accepted):
+            for closed in firewall_rules.find_closed(firewall, keys - accepted):
                 ports.append(closed.ports)
-                lines.append(f"service {service}: {_firewall_rules.describe(firewall, closed)}")
+                lines.append(f"service {service}: {firewall_rules.describe(firewall, closed)}")
                 lines.append(f"  to open it to one address or subnet: {closed.narrow_command}")
                 lines += [f"  to open it to everyone: {closed.command}"] if closed.command else []
     return {"ports": ports, "lines": lines}
@@ -188,7 +188,7 @@ def main() -> None:
             result = {"published": [port for client in clients for port in list_published(client)]}
         else:
             cached = functools.cache(run)
-            firewalls = [_firewall_rules.read_firewall(name, cached) for name in _firewalls.list_active()]
+            firewalls = [firewall_rules.read_firewall(name, cached) for name in _firewalls.list_active()]
             result = find_closing(module.params, firewalls)
     except (ApiError, OSError, ValueError) as error:
         module.fail_json(msg=f"cannot check the published ports: {error}")

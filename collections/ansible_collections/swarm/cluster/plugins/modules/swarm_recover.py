@@ -83,7 +83,8 @@ node_id:
   type: str
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _own_files, _swarmctl
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import own_files
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -91,7 +92,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._private_options imp
 def must_be_of_the_backup(module, swarm):
     """A host that is in a swarm already is left as it is, if that is the swarm of the backup."""
     try:
-        found = _own_files.read_cluster_id(module.params["path"])
+        found = own_files.read_cluster_id(module.params["path"])
     except OSError as error:
         if not module.check_mode:  # in check mode, it has not been copied
             module.warn("the host stays in its swarm, which may not be that of the backup: %s" % error)

@@ -56,7 +56,8 @@ stacks:
 
 from urllib.parse import quote
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _hidden_values, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
@@ -71,7 +72,7 @@ def main():
         found = [client.get("/swarm-agent/stacks/" + quote(name, safe="")) for name in names]
         for entry in (entry for stack in found for entry in stack["Drift"]):
             if "Changes" in entry and not module.params["show_values"]:
-                entry["Changes"] = _hidden_values.hide_fields(entry["Changes"])
+                entry["Changes"] = hidden_values.hide_fields(entry["Changes"])
         return {"changed": False, "exists": bool(found), "stacks": found}
 
     _outcome.finish(module, "swarm_stack_info", run)

@@ -69,17 +69,17 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
     _metadata,
-    _release_check,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
 
 WHAT_IF_TIMEOUT_S = 330  # the agent's own timeout is shorter
 
 
 def is_at_previous_level(client: _client.Client) -> bool:
     level = _client.require_manager(client, any_release=True)["Swarm"]["FeatureLevel"]
-    return bool(level == _release_check.PREVIOUS)
+    return bool(level == release_check.PREVIOUS)
 
 
 def list_containers(module: AnsibleModule, client: _client.Client, nodes: list[Any]) -> Iterator[Any]:

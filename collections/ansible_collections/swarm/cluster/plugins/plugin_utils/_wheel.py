@@ -26,7 +26,7 @@ def read_sources(checkout: Path) -> dict[str, bytes]:
     Hidden files, such as an editor's, are left out, as by pip and ansible-galaxy.
     """
     files, root = {}, f"{checkout}/"
-    for folder, folders, names in os.walk(root + "swarm_agent"):
+    for folder, folders, names in os.walk(root + "swarm_agent", followlinks=True):  # "shared" is one
         folders[:] = [name for name in folders if name != "__pycache__" and name[0] != "."]
         if folder == root + "swarm_agent" and "docs" in folders:
             folders.remove("docs")

@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.module_utils._own_files import read_cluster_id
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import read_cluster_id
 
 
 def find_existing(stated: str | None, directory: Path) -> Path | None:

@@ -15,7 +15,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _release_check, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
 
 Json = dict[str, Any]
 
@@ -31,7 +32,7 @@ class SteppingRelease(NamedTuple):
 # The first does so from every release after format 1.
 STEPS = (
     SteppingRelease("0.12.0", "77386e4f", 14),
-    SteppingRelease(_upgrade.PREVIOUS_NAME, _upgrade.PREVIOUS_COMMIT, _release_check.PREVIOUS),
+    SteppingRelease(_upgrade.PREVIOUS_NAME, _upgrade.PREVIOUS_COMMIT, release_check.PREVIOUS),
 )
 
 
@@ -45,7 +46,7 @@ class SwarmSurvey(NamedTuple):
     @property
     def is_old(self) -> bool:
         if self.level is not None:
-            return bool(self.level < _release_check.PREVIOUS)
+            return bool(self.level < release_check.PREVIOUS)
         return any(_is_manager(one) and any(one["migration"].values()) for one in self.members.values())
 
     def list_hosts(self) -> list[str]:
@@ -102,7 +103,7 @@ def describe_obstacle(survey: SwarmSurvey) -> str:
     return (
         f"the upgrade from a release before 0.13 is due or unfinished on {', '.join(names) or 'the managers'}"
         ", so agents cannot be replaced one at a time: run the playbook swarm.cluster.upgrade. It needs "
-        f"swarm_agent_feature_level to be unset, or {_release_check.PREVIOUS} at least"
+        f"swarm_agent_feature_level to be unset, or {release_check.PREVIOUS} at least"
     )
 
 

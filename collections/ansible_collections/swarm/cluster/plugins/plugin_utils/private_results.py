@@ -12,7 +12,7 @@ from typing import Any
 from ansible.errors import AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
-from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import hide_credentials
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.hidden_values import hide_credentials
 
 Json = dict[str, Any]
 _RAW_OUTPUT = 3  # the verbosity

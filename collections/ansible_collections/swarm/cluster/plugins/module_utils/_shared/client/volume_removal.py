@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: delete the volumes of a stack once it has been removed.
-
-swarmctl uses this file too: ``swarm_agent/cli/stacks/volume_removal.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
-"""
+"""Delete the volumes of a stack once it has been removed."""
 
 from __future__ import annotations
 

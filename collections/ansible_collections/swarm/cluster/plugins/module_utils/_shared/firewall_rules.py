@@ -1,13 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and the agent: which ports ufw or firewalld closes, and how to open them.
+"""Which ports ufw or firewalld closes, and how to open them.
 
 1. The rules come from the firewall's own program. They only inform people: the kernel decides by itself.
 2. A port is open if the first rule for all clients allows it, in every zone and address family in use.
 3. Rules that ban single clients are left out. A rule that cannot be parsed makes later ones uncertain.
 4. A rule that names a port is a decision about it. One for all ports, as for another node, is not.
-
-The agent uses this file too: ``swarm_agent/status/firewall_rules.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

@@ -1,12 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: refuse an agent or a swarm that is too old for the clients.
+"""Refuse an agent or a swarm that is too old for the clients.
 
 1. An agent whose responses have ``HEADER`` with a sufficient level is accepted.
 2. Otherwise a manager is judged by the swarm's feature level, which its own release must know.
 3. Any other agent is judged by its release.
-
-swarmctl uses this file too: ``swarm_agent/cli/release_check.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

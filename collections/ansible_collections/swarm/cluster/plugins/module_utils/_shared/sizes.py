@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and the agent: parse sizes as Docker does, in powers of 1024.
-
-``swarm_agent/core/objects/sizes.py`` is a link to this file. So it must run on Python 3.9 and import only
-the standard library.
-"""
+"""Parse sizes as Docker does, in powers of 1024."""
 
 from __future__ import annotations
 

@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and the agent: Go's durations, such as ``1h30m``, from and to nanoseconds.
-
-``swarm_agent/core/objects/durations.py`` is a link to this file. So it must run on Python 3.9 and import only
-the standard library.
-"""
+"""Go's durations, such as ``1h30m``, from and to nanoseconds."""
 
 from __future__ import annotations
 

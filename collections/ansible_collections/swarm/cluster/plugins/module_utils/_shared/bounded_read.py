@@ -1,10 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: read a file that a user names, up to a limit.
+"""Read a file that a user names, up to a limit.
 
 A wrong path may lead to a dump or a device, which must not fill the memory before the agent can refuse it.
-
-swarmctl uses this file too: ``swarm_agent/core/system/bounded_read.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

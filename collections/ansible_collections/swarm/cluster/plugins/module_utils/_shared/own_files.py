@@ -1,14 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: recognize the files that give access to a swarm.
+"""Recognize the files that give access to a swarm.
 
 1. Backups, keys, join tokens and identity archives are recognized by their content, under any name.
    A backup and its key are also recognized by the names that the playbook gave them, e.g. after Vault.
 2. A directory of blobs beside a backup holds that backup's images.
 3. An inventory is one that the caller knows, or a file with the group of managers and Ansible's variables.
 4. ``group_vars`` and ``host_vars`` count beside an inventory or the playbook, or with a ``swarm_`` variable.
-
-swarmctl uses this file too: ``swarm_agent/images/builds/own_files.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

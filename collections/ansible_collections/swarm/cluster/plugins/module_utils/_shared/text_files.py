@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection, the agent and swarmctl: decode a text file that a user has written.
-
-``swarm_agent/core/objects/text_files.py`` is a link to this file. So it must run on Python 3.9 and import
-only the standard library.
-"""
+"""Decode a text file that a user has written."""
 
 from __future__ import annotations
 

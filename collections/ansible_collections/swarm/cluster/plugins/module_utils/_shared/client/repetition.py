@@ -1,14 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: give writes idempotency keys, and decide when to repeat them.
+"""Give writes idempotency keys, and decide when to repeat them.
 
 1. A write gets a key only if a recent response had ``INDEX_HEADER``. A swarm whose upgrade is incomplete
    sends none.
 2. A write is *in doubt* once an attempt may have reached the leader without a response.
 3. A write in doubt that has a key is repeated until the swarm responds, for at most ``REPEAT_S``.
 4. Any write that is still in doubt then is reported with ``OUTCOME_UNKNOWN``.
-
-swarmctl uses this file too: ``swarm_agent/cli/repetition.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

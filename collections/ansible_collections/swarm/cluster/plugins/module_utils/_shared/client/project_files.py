@@ -1,10 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: read the relative paths that a Compose project mounts.
+"""Read the relative paths that a Compose project mounts.
 
 Databases, files with variables, a swarm's keys and version control are never sent as part of a folder.
-
-swarmctl uses this file too: ``swarm_agent/cli/stacks/project_files.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
 """
 
 from __future__ import annotations

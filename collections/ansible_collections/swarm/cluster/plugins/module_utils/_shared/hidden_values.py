@@ -5,8 +5,6 @@
 2. So are labels that are declared as secret, or whose name suggests a credential.
 3. Other texts lose the credentials of URLs, and options such as ``password=``.
 4. In a comparison, a hidden value that differs becomes ``OLD`` or ``NEW``, and any other ``HIDDEN``.
-
-The agent uses this file too: ``swarm_agent/core/objects/spec/hidden_values.py`` is a link to it.
 """
 
 from __future__ import annotations

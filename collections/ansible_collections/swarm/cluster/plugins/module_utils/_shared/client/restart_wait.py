@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: decide how long to wait for a service whose volume was replaced.
-
-swarmctl uses this file too: ``swarm_agent/cli/volumes/restart_wait.py`` is a link to it. So it must run on
-Python 3.9 and import only the standard library.
-"""
+"""Decide how long to wait for a service whose volume was replaced."""
 
 from __future__ import annotations
 

@@ -1,14 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection and swarmctl: find the registry logins that the docker command would use.
+"""Find the registry logins that the docker command would use.
 
 For each registry, the first of these sources that has a login wins:
 
 1. the variable ``DOCKER_AUTH_CONFIG``;
 2. the registry's entry in ``credHelpers`` of ``config.json``, or else ``credsStore``;
 3. ``auths`` of ``config.json``.
-
-swarmctl uses this file too: ``swarm_agent/cli/docker_logins.py`` is a link to it. So it must run on Python
-3.9 and import only the standard library.
 """
 
 from __future__ import annotations

@@ -1,1 +1,0 @@
-../../collections/ansible_collections/swarm/cluster/plugins/module_utils/_logins.py

@@ -1,1 +1,0 @@
-../../../collections/ansible_collections/swarm/cluster/plugins/module_utils/_text_files.py

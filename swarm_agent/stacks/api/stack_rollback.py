@@ -14,8 +14,9 @@ from swarm_agent.core.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound, UserError
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import Group, Put
+from swarm_agent.stacks.api import stack_plan
 from swarm_agent.stacks.api.plans import MAX_TASKS
-from swarm_agent.stacks.api.stack_draft import StackDraft
+from swarm_agent.stacks.api.stack_plan import StackPlan
 from swarm_agent.stacks.api.stack_writes import forecast_placements, survey_live_files
 from swarm_agent.stacks.deployments import failed_releases, history, restoration, results, targets
 from swarm_agent.stacks.deployments.verdict import DeploymentVerdict, judge
@@ -28,8 +29,8 @@ async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     await backend.read_barrier()
     live = LiveFiles([], [])
     if command.dry_run or not command.fingerprint:  # with a fingerprint, the client has seen the preview
-        draft = _prepare(backend, command)[0]
-        live = await survey_live_files(backend, command.name, draft, is_rollback=True)
+        draft = _prepare(backend, command)[0].draft
+        live = await survey_live_files(backend, draft, is_rollback=True)
     response = await _try_rollback(backend, command, live)
     if response is None:
         async with backend.hold_services():
@@ -38,8 +39,8 @@ async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     return response
 
 
-def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, str]:
-    """Return the checked draft, the number of the deployment that it restores, and the fingerprint."""
+def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackPlan, int, str]:
+    """Return the plan, the number of the deployment that it restores, and the fingerprint."""
     stack = backend.store.stacks.get(command.name)
     if stack is None and list_services(backend.store, command.name):
         raise FailedPrecondition(
@@ -52,25 +53,26 @@ def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, 
         raise HttpError(409, f"stack {command.name} has changed since the preview: review the rollback again")
     reviewed = results.review(backend.store, stack, backend.now())
     target = targets.choose_target(reviewed, command.to)
-    draft = StackDraft(backend, command.name)
     plan = restoration.plan_return(backend.store, stack, target)
     if not command.to:
         plan = plan._replace(warnings=targets.describe_default(reviewed, target) + plan.warnings)
-    draft.restore(stack, plan, f"rollback to deployment {target.number}")
-    draft.check()
-    return draft, target.number, fingerprint
+    message = f"rollback to deployment {target.number}"
+    return stack_plan.plan_rollback(backend, stack, plan, message), target.number, fingerprint
 
 
 async def _try_rollback(backend: Leader, command: RollBackStack, live: LiveFiles) -> Response | None:
     """Return None if somebody else changed the stack first."""
-    draft, number, fingerprint = _prepare(backend, command)
+    plan, number, fingerprint = _prepare(backend, command)
+    draft, now = plan.draft, backend.now()
     if command.dry_run:
         placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
-        preview = {**draft.describe(placements), "To": number, "Fingerprint": fingerprint}
+        preview = {**stack_plan.describe(plan, now, placements), "To": number, "Fingerprint": fingerprint}
         await run_surveys(backend, (service.spec for service, _ in draft.services))
         return json_response(live.add_to(preview))
-    set_result(backend, response := json_response(live.add_to({**draft.describe({}), "To": number})))
-    return response if await draft.commit() else None
+    set_result(
+        backend, response := json_response(live.add_to({**stack_plan.describe(plan, now, {}), "To": number}))
+    )
+    return response if await stack_plan.commit(backend, plan) else None
 
 
 async def finish(backend: Leader, command: FinishDeployment) -> Response:
@@ -109,15 +111,13 @@ async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bo
             verdict,
             "the stack has no earlier deployment, so it stays in place for inspection",
         )
-    draft = StackDraft(backend, stack.id)
     try:
         plan = restoration.plan_undo(backend.store, stack)
         cause = decoder.reword_undone_failure(failure)
         ended = history.end_latest(stack, "rolled back", backend.now(), cause, verdict.service)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))
-        draft.restore(ended, plan, message, is_automatic=True)
-        draft.check()
-        return await draft.commit()
+        rollback = stack_plan.plan_rollback(backend, ended, plan, message, is_automatic=True)
+        return await stack_plan.commit(backend, rollback)
     except UserError as err:
         if err.cause_code == Cause.WORK_IN_PROGRESS:
             return True  # the deployment stays in progress, so its watcher asks again

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 
 from swarm_agent.access.policy.quota import list_members
@@ -15,6 +17,7 @@ from swarm_agent.core.control.plan import forecast
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.core.objects.errors import NotFound, SwarmError, UserError
+from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
@@ -27,12 +30,14 @@ from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.backups.control import coverage, stack_labels
 from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.images import catalog
+from swarm_agent.stacks.api import stack_plan
 from swarm_agent.stacks.api.filled_services import complete_stack
 from swarm_agent.stacks.api.held_changes import describe_held
 from swarm_agent.stacks.api.plans import MAX_TASKS, show_steps
 from swarm_agent.stacks.api.service_images.image_paths import read_for_stack, read_layouts
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
-from swarm_agent.stacks.api.stack_draft import StackDraft, list_of_stack
+from swarm_agent.stacks.api.stack_draft import StackDraft, StackImages, list_of_stack
+from swarm_agent.stacks.api.stack_plan import StackPlan
 from swarm_agent.stacks.planning import expected_volumes, selection
 from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 from swarm_agent.stacks.planning.live_files import LiveFileCheck, LiveFiles
@@ -69,62 +74,61 @@ async def _apply(
 ) -> Response:
     layouts = await read_layouts(backend, command.spec.services, command.registry_auth, command.name)
 
-    def prepare() -> StackDraft:
-        draft = StackDraft(backend, command.name, image_paths, layouts)
-        draft.warnings += warnings
-        draft.deploy(command, held)
-        draft.check()
-        return draft
+    def prepare() -> StackPlan:
+        return stack_plan.plan_deployment(backend, command, held, StackImages(image_paths, layouts))
 
-    def respond(draft: StackDraft, answer: Json) -> Response:
-        return json_response(
-            live.add_to(answer) | describe_held(draft.view, command.name, files, command.only)
-        )
+    def respond(
+        plan: StackPlan, placements: dict[str, Json], images: Mapping[str, ImageFacts] | None = None
+    ) -> Response:
+        plan = plan._replace(warnings=warnings + plan.warnings)
+        answer = live.add_to(stack_plan.describe(plan, backend.now(), placements, images))
+        return json_response(answer | describe_held(plan.draft.view, command.name, files, command.only))
 
-    draft, index = prepare(), backend.store.index
-    live = await survey_live_files(backend, command.name, draft, is_rollback=False)
+    plan, index = prepare(), backend.store.index
+    live = await survey_live_files(backend, plan.draft, is_rollback=False)
     if command.keep_live_files:
         live.refuse_replacing()
     await run_surveys(backend, command.spec.services)
-    changed = [service for service, _ in draft.services]
-    probed = await check_new_servers(backend, draft.view, changed, command.registry_auth)
+    changed = [service for service, _ in plan.draft.services]
+    probed = await check_new_servers(backend, plan.draft.view, changed, command.registry_auth)
     warnings += probed
     if probed or backend.store.index != index:
-        draft = prepare()
+        plan = prepare()
     if command.dry_run:
-        _check_uploaded(backend, draft)
-        return respond(draft, await _describe_plan(backend, draft, command))
-    set_result(backend, lambda: respond(draft, draft.describe({})))
-    if not await draft.commit():
+        _check_uploaded(backend, plan.draft)
+        placements = forecast_placements(backend, plan.draft)
+        return respond(plan, placements, await _read_images(backend, plan.draft, command))
+    set_result(backend, lambda: respond(plan, {}))
+    if not await stack_plan.commit(backend, plan):
         async with backend.hold_services():
-            while not await (draft := prepare()).commit():
+            while not await stack_plan.commit(backend, plan := prepare()):
                 pass
-    await _restart_retried(backend, draft)
-    return respond(draft, draft.describe({}))
+    await _restart_retried(backend, plan)
+    return respond(plan, {})
 
 
-async def _restart_retried(backend: Leader, draft: StackDraft) -> None:
+async def _restart_retried(backend: Leader, plan: StackPlan) -> None:
     """The deployment is committed, so an error is only a warning."""
-    for service in draft.retried or ():
+    for service in plan.retried or ():
         try:
             await retry_writes.retry_slots(backend, service)
         except SwarmError as err:
-            draft.warnings.append(f"service {service.spec.name} was not retried, so deploy again: {err}")
+            plan.warnings.append(f"service {service.spec.name} was not retried, so deploy again: {err}")
 
 
-async def survey_live_files(backend: Leader, name: str, draft: StackDraft, *, is_rollback: bool) -> LiveFiles:
+async def survey_live_files(backend: Leader, draft: StackDraft, *, is_rollback: bool) -> LiveFiles:
     """This waits for nodes, so the draft may be outdated afterwards."""
-    check = LiveFileCheck(backend.store, name, draft.view, draft.services, is_rollback=is_rollback)
+    check = LiveFileCheck(backend.store, draft.name, draft.view, draft.services, is_rollback=is_rollback)
     query = check.build_query()
     return check.describe(await scoped_surveys.survey_data(backend, query) if query else {})
 
 
-async def _describe_plan(backend: Leader, draft: StackDraft, command: ApplyStack) -> Json:
-    placements, images = forecast_placements(backend, draft), {}
+async def _read_images(backend: Leader, draft: StackDraft, command: ApplyStack) -> Mapping[str, ImageFacts]:
+    """Return what a plan needs to know of the images to describe the stack's backups."""
     specs = [service.spec for service in list_of_stack(draft.view, Service, command.name)]
     if coverage.uses_backups(backend.store) or any(options(spec.labels).volume for spec in specs):
-        images = await read_image_facts(backend, specs, command.registry_auth, stack=command.name)
-    return draft.describe(placements, images)
+        return await read_image_facts(backend, specs, command.registry_auth, stack=command.name)
+    return {}
 
 
 def _check_uploaded(backend: Leader, draft: StackDraft) -> None:

@@ -1,6 +1,6 @@
 """Plans changes of services that take several requests, as the inventory's lists do. Pure.
 
-A stack changes in one write, and ``StackDraft`` refuses what conflicts within it. Here the same checks decide
+A stack changes in one write, and ``stack_plan`` refuses what conflicts within it. Here the same checks decide
 what has to go before each entry. Another service is in an entry's way if it has a port, route or certificate
 that the entry needs, or if it leaves and the entry begins to write to its data. The first rule decides:
 

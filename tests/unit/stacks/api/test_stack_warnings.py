@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.core.objects.labels.http_routes import PROXY_LABEL
-from swarm_agent.stacks.api import stack_draft
+from swarm_agent.stacks.api import stack_plan
 from swarm_agent.stacks.planning import update_forecast
 from tests.unit.access.policy.test_writes import run
 from tests.unit.core.api.backend_double import replace
@@ -205,7 +205,7 @@ def test_image_outside_the_policy_is_refused_without_a_warning(tmp_path):
 
 
 def test_forecasts_of_one_change_are_limited(shop, monkeypatch):  # noqa: F811
-    monkeypatch.setattr(stack_draft, "MAX_FORECASTS", 1)
+    monkeypatch.setattr(stack_plan, "MAX_FORECASTS", 1)
     monkeypatch.setattr(update_forecast, "list_update_warnings", lambda *_: ["no room"])
 
     async def story(s):

@@ -413,13 +413,13 @@ def test_second_run_changes_nothing(swarm, options):
         assert (results[1]["changed"], results[1]["reset"]) == (False, [])
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/quick-start.md"])
-def test_first_example_closes_a_port_that_the_user_deletes(swarm, page):
-    plays = yaml.safe_load(re.search(r"(?s)```yaml\n(- name:.*?)```", (ROOT / page).read_text())[1])
+def test_first_example_keeps_no_port_that_the_user_deletes_in_silence(swarm):
+    plays = yaml.safe_load(re.search(r"(?s)```yaml\n(- name:.*?)```", (ROOT / "README.md").read_text())[1])
     options = plays[-1]["tasks"][0]["swarm.cluster.swarm_service"]
     options |= {"image": "web:1", "resolve_image": "never"}
     swarm.run("swarm_service", **options)
     assert read_spec(swarm)["EndpointSpec"]["Ports"]
     del options["publish"]
-    assert swarm.run("swarm_service", **options)["changed"]
+    assert "exclusive: true" in swarm.run("swarm_service", **options)["msg"]
+    assert swarm.run("swarm_service", **options, exclusive=True)["changed"]
     assert not read_spec(swarm)["EndpointSpec"].get("Ports")

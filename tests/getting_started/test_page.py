@@ -6,18 +6,9 @@ from devtools.hosts.controller import extract_commands
 from tests.lib.manual import ROOT, list_steps
 
 
-def list_texts(page):
-    return [step.text for step in list_steps(page)]
-
-
-def test_readme_has_the_first_steps_of_the_quick_start_in_order():
-    demo, test, *steps = list_texts("README.md")
-    assert (demo, test) == ("./run demo\n", "./run test\n")
-    assert steps == list_texts("docs/quick-start.md")[:5]
-
-
 def test_blocks_have_no_comments_which_zsh_would_pass_as_arguments():
-    steps = list_steps("docs/quick-start.md") + list_steps("docs/getting-started.md")
+    pages = ("README.md", "docs/quick-start.md", "docs/getting-started.md")
+    steps = [step for page in pages for step in list_steps(page)]
     blocks = [step.text for step in steps if step.language == "sh"]
     blocks += extract_commands(ROOT / "docs/hosts.md", "Replace a dead host")
     assert [block for block in blocks if " # " in block] == []

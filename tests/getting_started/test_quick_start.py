@@ -1,4 +1,4 @@
-"""The README's blocks, and then the rest of docs/quick-start.md, in order and without a retry."""
+"""The README's blocks, and then those of docs/quick-start.md, in order and without a retry."""
 
 import json
 import re
@@ -37,8 +37,8 @@ def list_replicas(world):
 
 @pytest.mark.part("getting-started")
 def test_readme_and_quick_start_work_when_copied(tmp_path):
-    _demo, _test, *readme = list_steps("README.md")
-    remaining = list_steps("docs/quick-start.md")[len(readme) :]
+    _demo_and_test, *readme = list_steps("README.md")
+    remaining = list_steps("docs/quick-start.md")
 
     def copy(step):
         if step.language == "sh":

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator.restart import has_worked
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.stored.deployment_records import (
@@ -40,7 +41,6 @@ from swarm_agent.stacks.deployments.results import Results
 from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import format_failure, list_changed
 from swarm_agent.stacks.deployments.verdict import MIN_MONITOR, explain_return, judge_services
-from swarm_agent.status.slots import StateReason
 
 
 def convert_deployments(view: View, stack: Stack, now: int) -> Stack:

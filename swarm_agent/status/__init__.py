@@ -1,1 +1,1 @@
-"""Describes tasks and problems for the other features: slots, log tails and the codes of findings."""
+"""Describes tasks and problems for the other features: summaries, log tails and the codes of findings."""

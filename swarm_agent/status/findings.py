@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.findings import CRITICAL, INFO, WARNING, Finding, Severity
-from swarm_agent.status.redaction import redact
 
 __all__ = ["CODES", "Code", "Finding", "finding"]
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.core.control.slot_states import CRASH_LOOP, count_failures
 from swarm_agent.core.control.tasks import is_fenced, lost_node
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node, Reason, Task
 from swarm_agent.core.store import Store
-from swarm_agent.status.slots import CRASH_LOOP, count_failures
 
 
 class Fact(msgspec.Struct, frozen=True, rename="pascal"):

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.ports import hide_holders
 from swarm_agent.core.objects.spec.specs import (
@@ -27,7 +28,6 @@ from swarm_agent.core.objects.stored.deployment_records import LEADER, Deploymen
 from swarm_agent.core.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, ManagedVolume
 from swarm_agent.shared.hidden_values import hide_labels
-from swarm_agent.status.redaction import redact
 
 HIDDEN: Final = "***"
 # The runtime quotes a command that it cannot start, and the engine the options of a failed mount.

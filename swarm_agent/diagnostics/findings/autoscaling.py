@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from swarm_agent.core.control.replica_count import get_minimum
 from swarm_agent.core.control.scheduler.feasibility import demand_of, static_refusal
+from swarm_agent.core.control.slot_states import GRACE
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -15,7 +16,6 @@ from swarm_agent.core.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.core.store import View
 from swarm_agent.shared.durations import duration_text
 from swarm_agent.status.findings import Finding, finding
-from swarm_agent.status.slots import GRACE
 
 SHOWN_DECISIONS = 5
 # The scheduler's reasons that another host would remove.

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from swarm_agent.core.control.names import named_service
+from swarm_agent.core.control.slot_states import SlotState, StateReason
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import CRITICAL, Finding
 from swarm_agent.core.objects.labels.options import options
@@ -24,7 +25,6 @@ from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import uses_volumes
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.service_state import classify_service
-from swarm_agent.status.slots import SlotState, StateReason
 
 FAILING, SHORT, UNAVAILABLE = CODES = ("ROUTE_FAILING", "SERVICE_SHORT", "ROUTE_UNAVAILABLE")
 DETECTION = 15 * SECOND  # from a host's failure until it is marked down, including an election

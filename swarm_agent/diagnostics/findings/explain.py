@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import impairment
+from swarm_agent.core.control import first_health, impairment
 from swarm_agent.core.control.admission import held_ingress
 from swarm_agent.core.control.orchestrator import dependencies, global_, job_timeout, jobs, protection
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited, has_failed
@@ -24,6 +24,7 @@ from swarm_agent.core.control.scheduler.rejections import (
     refusal_of,
 )
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
+from swarm_agent.core.control.slot_states import StateReason, count_failures
 from swarm_agent.core.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.core.control.work_queue import Quarantine
 from swarm_agent.core.objects.causes import decoder
@@ -51,8 +52,6 @@ from swarm_agent.stacks.deployments.service_state import (
     list_current_run,
 )
 from swarm_agent.stacks.planning.update_forecast import describe_obstacle
-from swarm_agent.status import first_health
-from swarm_agent.status.slots import StateReason, count_failures
 
 
 class TaskReport(NamedTuple):

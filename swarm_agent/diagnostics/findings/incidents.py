@@ -17,7 +17,9 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.findings import CRITICAL, SEVERITIES, Finding, Severity
 from swarm_agent.core.objects.labels.http_routes import list_urls
 from swarm_agent.core.objects.spec import defaults
@@ -34,8 +36,6 @@ from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
 from swarm_agent.diagnostics.findings import dependents, down_nodes
 from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
-from swarm_agent.status.redaction import redact
-from swarm_agent.status.slots import StateReason
 
 MAX_ROWS = 4  # under one label
 _UNAVAILABLE, _DIVERGED = "VOLUME_UNAVAILABLE", "VOLUME_COPY_DIVERGED"

@@ -13,7 +13,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control import slot_states
 from swarm_agent.core.control.orchestrator import dependencies, jobs
+from swarm_agent.core.control.slot_states import GRACE, SlotFault, StateReason
 from swarm_agent.core.control.tasks import group_by_slot
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import INFO
@@ -23,9 +25,7 @@ from swarm_agent.core.objects.timetable import Timetable
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.diagnostics.findings import services
 from swarm_agent.diagnostics.findings.services import list_due, summarize
-from swarm_agent.status import slots
 from swarm_agent.status.findings import Finding
-from swarm_agent.status.slots import GRACE, SlotFault, StateReason
 
 _SERVICE_FAULTS = ("SERVICE_FAILED", "SERVICE_SHORT", "UPDATE_STUCK", "UPDATE_PAUSED")
 
@@ -70,7 +70,7 @@ def _judge_run(
     view: View, service: Service, run: list[Task], now: int
 ) -> tuple[list[SlotFault], list[SlotFault]]:
     """Return the slots that have failed or keep failing, and those that cannot start."""
-    states = [slots.classify_slot(view, service, slot, now) for slot in group_by_slot(run).values()]
+    states = [slot_states.classify_slot(view, service, slot, now) for slot in group_by_slot(run).values()]
     failed = (slot for slot in states if slot.reason == StateReason.GIVEN_UP or slot.is_in_crash_loop)
     return list_due(failed, now), list_due((slot for slot in states if not slot.failures), now)
 

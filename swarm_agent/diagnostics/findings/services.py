@@ -6,11 +6,13 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control import slot_states
 from swarm_agent.core.control.orchestrator import global_
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, going
 from swarm_agent.core.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.core.control.orchestrator.upgrades import is_upgrade
+from swarm_agent.core.control.slot_states import GRACE, SlotFault, SlotState, StateReason
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -28,9 +30,7 @@ from swarm_agent.stacks.deployments.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.stacks.deployments.update_outage import find_outage
-from swarm_agent.status import slots
 from swarm_agent.status.findings import Finding, finding
-from swarm_agent.status.slots import GRACE, SlotFault, SlotState, StateReason
 
 ROLLBACK_REMEMBERED = 60 * MINUTE
 _RESUME = "to resume the update, run docker service update {0}"
@@ -66,7 +66,7 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
     if looping := state.running - working:
         count += f", {looping} of them in a crash loop"
     if given_up:
-        cause = slots.describe_exit(view, max(given_up, key=ended_at))
+        cause = slot_states.describe_exit(view, max(given_up, key=ended_at))
         what = f"{count}, because {cause}. Its restart policy allows no further attempt"
         yield finding(
             "SERVICE_FAILED",
@@ -179,4 +179,4 @@ def _describe_last_failure(view: View, service: Service, besides: str = "") -> s
         if task.revision_id != besides and has_exited(task)
     )
     last = max(ended, key=ended_at, default=None)
-    return "" if last is None else slots.describe_exit(view, last)
+    return "" if last is None else slot_states.describe_exit(view, last)

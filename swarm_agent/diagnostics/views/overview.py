@@ -10,6 +10,7 @@ from msgspec.structs import astuple
 
 from swarm_agent.core.control.impairment import is_impaired
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.spec import defaults
@@ -26,7 +27,6 @@ from swarm_agent.stacks.deployments.service_state import (
     find_culprit,
     summarize_service,
 )
-from swarm_agent.status.slots import StateReason
 from swarm_agent.status.task_facts import Fact, TaskFact, get_task_warning, node_name, reason_text, task_fact
 
 _SLICE: Final = 100  # tasks between two pauses

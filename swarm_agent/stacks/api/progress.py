@@ -15,6 +15,7 @@ from swarm_agent.core.control.orchestrator import dependencies, upgrades
 from swarm_agent.core.control.orchestrator.restart import has_failed
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.start_order import choose_settings
+from swarm_agent.core.control.slot_states import GRACE, SlotState, StateReason
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
@@ -51,7 +52,6 @@ from swarm_agent.stacks.deployments.waiting_note import describe_new
 from swarm_agent.stacks.planning import start_warnings
 from swarm_agent.status import closed_ports
 from swarm_agent.status.log_tail import describe_log
-from swarm_agent.status.slots import GRACE, SlotState, StateReason
 from swarm_agent.status.task_facts import task_fact
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more

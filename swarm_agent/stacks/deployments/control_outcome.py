@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from swarm_agent.core.control.slot_states import StateReason, get_host
 from swarm_agent.core.control.tasks import at_work, live, lost_node, runs_under_lease, stopped
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.outcome import ChangeOutcome, judge_change
-from swarm_agent.status.slots import StateReason, get_host
 
 
 def judge_control(

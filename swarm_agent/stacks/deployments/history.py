@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.revisions import canonical, revision_of, same_but_placement
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -28,7 +29,6 @@ from swarm_agent.core.objects.stored.records import Config, Secret, Service, Sta
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import list_changed, list_service_changes
-from swarm_agent.status.slots import StateReason
 
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones, besides the last good one

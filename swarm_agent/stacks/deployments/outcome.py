@@ -21,6 +21,7 @@ from typing import NamedTuple
 from swarm_agent.core.control.orchestrator.dependencies import runs_once
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.update import going
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
@@ -46,7 +47,6 @@ from swarm_agent.stacks.deployments.verdict import (
     recall,
     was_undone,
 )
-from swarm_agent.status.slots import StateReason
 
 
 class ChangeOutcome(NamedTuple):

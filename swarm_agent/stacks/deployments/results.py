@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.orchestrator.restart import STABLE, ended_at, has_failed, ran_long
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -61,7 +62,6 @@ from swarm_agent.stacks.deployments.verdict import (
     judge_each,
     was_undone,
 )
-from swarm_agent.status.slots import StateReason
 
 PROBATION = STABLE
 PATIENCE = 10 * MINUTE  # for which successes wait to be stored together with those that are still pending

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import abandonment, dependencies, jobs, stopping
 from swarm_agent.core.control.revisions import up_to_date
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.enums import TaskState
@@ -28,7 +29,6 @@ from swarm_agent.core.objects.stored.records import Service, UpdateStatus
 from swarm_agent.core.store import PendingView, View
 from swarm_agent.stacks.deployments.outcome import ChangeOutcome, get_revision_number, judge_revision
 from swarm_agent.stacks.deployments.service_state import classify_service
-from swarm_agent.status.slots import StateReason
 
 
 def mark_retried(view: View, service: Service, now: int) -> Service | None:

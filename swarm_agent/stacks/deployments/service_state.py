@@ -22,6 +22,7 @@ from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason
 from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.revisions import up_to_date
+from swarm_agent.core.control.slot_states import SlotState, StateReason, classify_slot, count_failures
 from swarm_agent.core.control.tasks import group_by_slot
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
@@ -30,7 +31,6 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.data.findings import volume_data
-from swarm_agent.status.slots import SlotState, StateReason, classify_slot, count_failures
 
 STEADY = 10 * defaults.SECOND
 _UPDATES = {

@@ -35,6 +35,7 @@ from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is
 from swarm_agent.core.control.orchestrator.update_budget import extend_for_upgrade, get_start_deadline
 from swarm_agent.core.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.core.control.revisions import up_to_date
+from swarm_agent.core.control.slot_states import SlotState, StateReason, classify_slot, describe_exit
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
@@ -63,7 +64,6 @@ from swarm_agent.stacks.deployments.service_state import (
     is_slot_settled,
 )
 from swarm_agent.stacks.deployments.texts import format_failure
-from swarm_agent.status.slots import SlotState, StateReason, classify_slot, describe_exit
 
 MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = history.MIN_STEADY

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
+from swarm_agent.core.control.slot_states import StateReason, classify_slot
 from swarm_agent.core.dispatcher.liveness import UNREACHABLE_S
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.leases import LONG_FENCE_S, LONG_LEASE_S
-from swarm_agent.status.slots import StateReason, classify_slot
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.sim.data.test_fencing import running

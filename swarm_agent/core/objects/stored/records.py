@@ -38,6 +38,7 @@ from swarm_agent.core.objects.spec.specs import (
     TaskTemplate,
 )
 from swarm_agent.core.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.core.objects.stored.change_records import ServiceChange
 from swarm_agent.core.objects.stored.conditions import NodeCondition, get_effect
 from swarm_agent.core.objects.stored.departure_records import Departure
 from swarm_agent.core.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
@@ -368,6 +369,18 @@ class UpdateStatus(Part, frozen=True, kw_only=True):
     def cause(self) -> UpdateCause:
         return self.stored_cause or UpdateCause()
 
+    @property
+    def is_going(self) -> bool:
+        return self.state in ("updating", "rollback_started")
+
+    @property
+    def is_paused(self) -> bool:
+        return self.state in ("paused", "rollback_paused")
+
+    @property
+    def is_rollback(self) -> bool:
+        return self.state.startswith("rollback")
+
 
 class JobStatus(Part, frozen=True, kw_only=True):
     """The current run of a job; tasks of other iterations are history."""
@@ -411,6 +424,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     returned_to: str = ""
     returned_at: int = 0
     replica_data: ReplicaData | None = None  # level 16: read it with ``core.control.left_data``
+    change: ServiceChange | None = None  # read it with ``core.control.service_changes.get_change``
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

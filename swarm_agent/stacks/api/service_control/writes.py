@@ -22,6 +22,7 @@ from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import data_hold, dependencies, jobs, stopping
 from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings, with_count
+from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, OutOfSequence
@@ -39,7 +40,6 @@ from swarm_agent.stacks.api.service_control.requests import (
 )
 from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
 from swarm_agent.stacks.planning.stack_warnings import list_full_networks
-from swarm_agent.status.slots import StateReason
 
 
 async def control(backend: Leader, command: ControlServices) -> Response:

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.slot_states import classify_slot, count_failures
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import NODE_FAULT
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -10,7 +11,6 @@ from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
 from swarm_agent.core.store import Delete, Group
 from swarm_agent.diagnostics.findings import doctor
-from swarm_agent.status.slots import classify_slot, count_failures
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 

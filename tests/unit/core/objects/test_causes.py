@@ -8,12 +8,12 @@ import pytest
 from swarm_agent.core.agent.tasks.container_words import end_of, health_of
 from swarm_agent.core.objects.causes import decoder, sentences
 from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import NoLeader
 from swarm_agent.core.objects.stored.records import NodeStatus, Reason, TaskStatus, UpdateStatus
 from swarm_agent.core.raft.errors import NotLeader
 from swarm_agent.core.rpc.grpc import Redirect
-from swarm_agent.status.redaction import redact
 
 
 def test_codes_never_change():

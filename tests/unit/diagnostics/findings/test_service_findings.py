@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.causes.sentences import PULL_STALLED
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.samples import NodeSample, UsageSample
@@ -22,7 +23,6 @@ from swarm_agent.core.objects.spec.specs import (
 from swarm_agent.core.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
 from swarm_agent.core.objects.stored.records import Reason
 from swarm_agent.diagnostics.findings import doctor, ranking
-from swarm_agent.status.redaction import redact
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 

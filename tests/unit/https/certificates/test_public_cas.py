@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.ca import ca
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.certificate_records import AcmeSettings, SiteCertificate
 from swarm_agent.https.certificates import acme_client, bundles, jobs, outcomes, settings
 from swarm_agent.https.certificates.sources import CertificateSource
-from swarm_agent.status.redaction import redact
 from tests.lib.public_ca import Boulder, ZeroSsl, build_problem, refuse
 
 HOST = "shop.example.com"

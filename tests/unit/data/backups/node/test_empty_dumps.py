@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.objects.backup_choice import AmbiguousBackup, BackupOwner
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.data.backups.node import backup_steps
 from swarm_agent.data.node.processes import VolumeError
-from swarm_agent.status.redaction import redact
 from tests.lib import local_backups
 
 pytestmark = pytest.mark.part("restic")

@@ -19,6 +19,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
+from swarm_agent.core.control.first_health import suggest_longer_start
 from swarm_agent.core.control.orchestrator import dependencies, recovery
 from swarm_agent.core.control.orchestrator.restart import carry_failures, ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import has_given_up
@@ -26,13 +27,12 @@ from swarm_agent.core.control.orchestrator.slot import completed, decisive, newe
 from swarm_agent.core.control.tasks import is_fenced, live, lost_node
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.causes.redaction import redact
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View, slot_index_key
-from swarm_agent.status.first_health import suggest_longer_start
-from swarm_agent.status.redaction import redact
 
 GRACE = 30 * defaults.SECOND
 START_GRACE = 5 * MINUTE

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarm_agent.core.agent.containers.host_containers import HostContainers
+from swarm_agent.core.agent.containers.listeners import ReadActivity, read_activity
 from swarm_agent.core.agent.disk_room import Room
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.engine.engine_disks import EngineDiskReader
@@ -98,6 +99,9 @@ class Environment:
 
     sockets: ReadSockets = read_sockets
     """Lists where containers listen."""
+
+    activity: ReadActivity = read_activity
+    """Reads the processes of a starting database, and where they listen."""
 
     forward_port: ForwardPort = forward_port
     """Leads the connections of a route to another address of its task."""

@@ -18,6 +18,7 @@ import h11
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from swarm_agent.core.agent.containers.listeners import ContainerActivity, Listener
 from swarm_agent.core.agent.disk_room import Room
 from swarm_agent.core.agent.tasks.draining import Connections
 from swarm_agent.core.ca import ca
@@ -177,6 +178,11 @@ class SimHost:
 
     async def read_sockets(self, pids):
         return dict.fromkeys(pids, self.sockets)
+
+    async def read_activity(self, pid):
+        now = asyncio.get_running_loop().time()
+        listens = any(one.pid == pid and one.listens_at <= now for one in self.engine.running())
+        return ContainerActivity(listeners=(Listener("80", "0.0.0.0"),) if listens else ())
 
     async def inspect_path(self, path, create, _memory):
         await asyncio.sleep(self.path_delay_s)
@@ -460,6 +466,7 @@ class Process:
             port_is_free=lambda protocol, port: True,
             connections=SimClients(),
             sockets=host.read_sockets,
+            activity=host.read_activity,
             forward_port=host.forward_port,
             check_resolver=host.check_resolver,
             certificates=SimSource(random.Random(host.rng.getrandbits(64)), host.now),

@@ -1,4 +1,7 @@
-"""What the label ``swarm-agent.names: compose`` adds to the endpoints of a service's tasks. Pure."""
+"""What the label ``swarm-agent.names: compose`` adds to the endpoints of a service's tasks. Pure.
+
+A database that the node observes always counts as starting, because it may look itself up before it listens.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.usage import bare
 from swarm_agent.core.control.tasks import is_starting_with_process, live
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -19,7 +23,8 @@ class NameRules(NamedTuple):
 
     def is_starting(self, task: Task) -> bool:
         """Return the value of ``Endpoint.starting``. Connections to a container that has not started hang."""
-        if not (self.includes_starting and live(task) and task.status.state == TaskState.STARTING):
+        is_included = self.includes_starting or task.status.message_code == Cause.DATABASE_STARTING
+        if not (is_included and live(task) and task.status.state == TaskState.STARTING):
             return False
         return self.needs_own_name or is_starting_with_process(task)
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from swarm_agent.core.dispatcher.assignments import holds_addresses, may_be_placed
 from swarm_agent.core.dispatcher.compose_names import read_rules
 from swarm_agent.core.dispatcher.published_ports import published
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.ports import map_addresses
@@ -35,6 +36,7 @@ def select_of_task(task: Task) -> tuple[object, ...]:
     return (
         state == TaskState.RUNNING,
         state == TaskState.STARTING,
+        task.status.message_code == Cause.DATABASE_STARTING,
         state.terminal,
         task.desired_state,
         task.node_id,

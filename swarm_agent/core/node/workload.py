@@ -55,6 +55,7 @@ class Workload:
             views.engine_changed,
             self.attachments.poke,
             context.task_socket,
+            environment.activity,
         )
         self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(

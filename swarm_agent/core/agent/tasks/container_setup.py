@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from swarm_agent.core.agent.containers.adapter import ContainerAdapter
 from swarm_agent.core.agent.containers.exit_causes import ExitCauses
 from swarm_agent.core.agent.containers.host_containers import HostContainers
+from swarm_agent.core.agent.containers.listeners import ReadActivity, read_activity
 from swarm_agent.core.agent.engine.api_changes import adapt_container, add_endpoint_sysctls
 from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.core.agent.engine.engine_health import EngineHealth
@@ -62,6 +63,7 @@ class Shared(NamedTuple):
     connections: LookAt = connections_of
     task_socket: TaskSocket = TaskSocket()
     exit_causes: ExitCauses = ExitCauses()
+    activity: ReadActivity = read_activity
 
 
 class ContainerSetup:

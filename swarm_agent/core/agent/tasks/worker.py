@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from swarm_agent.core.agent.containers.exit_causes import ExitCauses
 from swarm_agent.core.agent.containers.host_containers import HostContainers
+from swarm_agent.core.agent.containers.listeners import ReadActivity, read_activity
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.engine.engine_events import container_events, network_events
 from swarm_agent.core.agent.engine.engine_health import EngineHealth
@@ -71,6 +72,7 @@ class Worker:
         engine_networks_changed: Callable[[], None] = lambda: None,
         container_left: Callable[[], None] = lambda: None,
         task_socket: TaskSocket | None = None,
+        activity: ReadActivity = read_activity,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -99,6 +101,7 @@ class Worker:
             connections,
             task_socket or TaskSocket(),
             ExitCauses(self._is_shutting_down),
+            activity,
         )
         self.lease = lease
         lease.report_kill = self._record_lease_kill

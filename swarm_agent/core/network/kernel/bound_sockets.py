@@ -49,6 +49,10 @@ def _decode(protocol: str, message: bytes) -> BoundSocket:
 
 
 def read_tables(folder: Path) -> Iterator[BoundSocket]:
+    return (bound for _, bound in read_inodes(folder))
+
+
+def read_inodes(folder: Path) -> Iterator[tuple[str, BoundSocket]]:
     for protocol, state in _LISTENING.items():
         for family, name in ((socket.AF_INET, protocol), (socket.AF_INET6, f"{protocol}6")):
             if family == socket.AF_INET6 and not (folder / name).exists():
@@ -58,4 +62,4 @@ def read_tables(folder: Path) -> Iterator[BoundSocket]:
                     address, _, port = fields[1].partition(":")
                     words = (int(address[at : at + 8], 16) for at in range(0, len(address), 8))
                     packed = b"".join(struct.pack("=I", word) for word in words)
-                    yield BoundSocket(protocol, int(port, 16), socket.inet_ntop(family, packed))
+                    yield fields[9], BoundSocket(protocol, int(port, 16), socket.inet_ntop(family, packed))

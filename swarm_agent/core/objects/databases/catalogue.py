@@ -24,6 +24,7 @@ class DatabaseProduct(NamedTuple):
     option: str = ""  # a pattern for the server's options that name another directory
     paths: str = ""  # a mount there has its data, whatever the image
     needs_stop: bool = False  # a backup stops it, because its vendor rules out a point-in-time copy
+    early_sockets: str = ""  # a pattern for ports and paths that open before it is ready
 
     # A backup does not copy these files while they can change.
     signatures: tuple[str, ...] = ()  # a directory has all names of one of these lists
@@ -73,6 +74,7 @@ PRODUCTS: Final = {
         directory="/var/lib/mysql",
         option="--datadir",
         paths="/var/lib/mysql /bitnami/mysql",
+        early_sockets=r"33060|.*/mysqlx\.sock",  # the X plugin starts before an upgrade
         signatures=(r"ibdata1 mysql|mysql\.ibd",),
         files_title="MySQL or MariaDB",
         markers=r"ibdata1 mysql\.ibd",
@@ -138,6 +140,7 @@ PRODUCTS: Final = {
         programs="influxd influxdb3",
         images="influxdb",
         paths="/var/lib/influxdb /var/lib/influxdb2",
+        early_sockets="9999",  # the image's temporary server
         signatures=(r"\d{9}-\d{9}\.tsm|_\d{5}\.wal",),
         markers=r"influxd\.bolt",
     ),

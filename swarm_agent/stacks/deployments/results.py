@@ -36,7 +36,6 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE
-from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
@@ -88,10 +87,6 @@ def may_recover(result: ServiceResult) -> bool:
 def was_found_running(result: ServiceResult) -> bool:
     """Return whether a release that no deployment made was running when it was left undecided."""
     return result.state == UNPROVEN and result.reason == StateReason.RUNNING
-
-
-def has_no_replicas(spec: ServiceSpec) -> bool:
-    return defaults.is_replicated(spec) and not defaults.replicas(spec)
 
 
 def list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
@@ -260,7 +255,9 @@ def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None
         return result
     if service is not None and result.reason == StateReason.RUNNING:
         result = _note_running(view, result, service, deployed)
-    return replace(result, state=SUCCEEDED if has_no_replicas(deployed.spec) else UNPROVEN, judged_at=now)
+    return replace(
+        result, state=SUCCEEDED if defaults.has_no_replicas(deployed.spec) else UNPROVEN, judged_at=now
+    )
 
 
 def _decide(
@@ -275,7 +272,7 @@ def _decide(
         judged_at=now,
         replaces_worker=result.replaces_worker,
     )
-    if verdict.doubt and not has_no_replicas(deployed.spec):
+    if verdict.doubt and not defaults.has_no_replicas(deployed.spec):
         passed = result if result.lacks_evidence else replace(blank, state=UNPROVEN, message=verdict.doubt)
     else:
         passed = note_route(replace(blank, state=SUCCEEDED, has_run_steadily=verdict.is_steady), service)

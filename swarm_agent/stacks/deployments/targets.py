@@ -35,7 +35,6 @@ from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.results import (
     get_results,
-    has_no_replicas,
     is_open,
     review,
     was_found_running,
@@ -187,7 +186,7 @@ def _list_versions(deployments: Iterable[Deployment], owner_id: str) -> Iterator
 
 def _never_started(state: DeployedService) -> bool:
     """A job is held before each run, and a service without replicas has nothing to start."""
-    return state.held and not defaults.is_job(state.spec) and not has_no_replicas(state.spec)
+    return state.held and not defaults.is_job(state.spec) and not defaults.has_no_replicas(state.spec)
 
 
 def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, DeployedService]]:
@@ -242,7 +241,7 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
 def _starts_again(stack: Stack, deployment: Deployment, name: str) -> bool:
     """Return whether a return to the deployment gives tasks to a service that the latest one has at 0."""
     present, restored = stack.deployments[-1].services[name], deployment.services[name]
-    return has_no_replicas(present.spec) and not has_no_replicas(restored.spec)
+    return defaults.has_no_replicas(present.spec) and not defaults.has_no_replicas(restored.spec)
 
 
 def _find_recent(stack: Stack) -> Deployment | None:

@@ -18,6 +18,7 @@ from swarm_agent.core.control.orchestrator.slot import decisive, newest
 from swarm_agent.core.control.tasks import group_by_slot, live
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.finishing import can_finish
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import PENDING, SUCCEEDED, ServiceResult
@@ -25,7 +26,6 @@ from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import has_replaced_worker
-from swarm_agent.stacks.deployments.results import has_no_replicas
 from swarm_agent.stacks.deployments.update_outage import MAY_UPGRADE, advise_rollback, find_outage
 from swarm_agent.stacks.deployments.verdict import EXITED, STOPPED, judge_each
 
@@ -66,7 +66,7 @@ def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> st
         is_started = result.message == STOPPED and not service.stopped_at
         return result.message if result.lacks_evidence and not is_started else ""
     needs_none = result is None if service.stopped_at else any(has_worked(task, now) for task in tasks)
-    if needs_none or has_no_replicas(service.spec):
+    if needs_none or defaults.has_no_replicas(service.spec):
         return ""
     return "".join(one.doubt for one in judge_each(view, [(service, now)], now, now))
 

@@ -2,7 +2,8 @@
 
 ``healthy`` and ``started`` apply to every task. ``completed`` applies to a revision until it has run, again
 if an update returns to it later, and to every run of a job. While it holds a revision back, the service is
-reconciled with the one that serves.
+reconciled with the one that serves. A service with 0 replicas meets every condition, because a wait for it
+could never end.
 """
 
 from __future__ import annotations
@@ -58,6 +59,8 @@ def _unmet(view: View, service: Service, wanted: Dependency, revision_id: str = 
     other = named_service(view, service, wanted.service)
     if other is None:
         return f"waits for service {wanted.service}, which does not exist"
+    if defaults.has_no_replicas(other.spec):
+        return ""
     tasks = list(view.tasks.by("service", other.id))
     if other.stopped_at and (wanted.condition != "completed" or not completed(view, other)):
         return f"waits for service {other.spec.name}, which is stopped"
@@ -310,7 +313,7 @@ def describe_failure(view: View, service: Service) -> str:
             failure = "was rolled back"
         elif not completed(view, other) and (task := _find_final_failure(view, other)):
             failure = f"failed in task {task.id}: {task.status.err or task.status.message}"
-        if failure and _is_gated(view, service):
+        if failure and _is_gated(view, service) and not defaults.has_no_replicas(other.spec):
             return f"service {other.spec.name}, which has to complete first, {failure}"
     return ""
 

@@ -222,7 +222,7 @@ class PreparedTaskController(PerServiceController):
         if _asks_anew(change):
             yield self._anew(change.row.id)
         old, new = change.old, change.new
-        if old is None or new is None or (old.revision_id, old.job) != (new.revision_id, new.job):
+        if old is None or new is None or _get_awaited_state(old) != _get_awaited_state(new):
             yield from self._dependents_of(change.row)
 
     def _dependents_of(self, service: Service) -> list[Key]:
@@ -244,6 +244,11 @@ class PreparedTaskController(PerServiceController):
             _queue_prepared(tx, key.id, task_ids, self._since[key.id])
             yield Scanned(4 * len(task_ids))
         del self._left[key.id], self._since[key.id]
+
+
+def _get_awaited_state(service: Service) -> tuple[object, ...]:
+    """Return what a dependent's conditions read of a service, apart from its tasks."""
+    return service.revision_id, service.job, defaults.has_no_replicas(service.spec)
 
 
 def _keeps_less(change: Change) -> bool:

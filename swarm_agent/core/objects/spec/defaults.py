@@ -60,6 +60,10 @@ class Update(NamedTuple):
     order: str
 
 
+def has_no_replicas(spec: ServiceSpec) -> bool:
+    return is_replicated(spec) and not replicas(spec)
+
+
 def replicas(spec: ServiceSpec) -> int:
     """How many tasks a replicated service should have."""
     mode = spec.mode.replicated

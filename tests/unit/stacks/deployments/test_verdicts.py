@@ -316,3 +316,18 @@ def test_revision_is_followed(shop):
     shop.release(web=spec("crashes:1", UpdateConfig=RETURNS))
     assert [follow(shop, f"revision={n}")["State"] for n in (2, 3)] == ["succeeded", "rolled back"]
     assert shop.release(web=spec("web:2", UpdateConfig=RETURNS)) == "succeeded"
+
+
+@pytest.mark.parametrize("condition", ["started", "healthy", "completed"])
+def test_dependency_without_replicas_is_met(shop, condition):
+    web = spec("web:1", labels={"depends-on": f"report:{condition}"})
+    assert shop.release(report=spec("web:2", replicas=0), web=web) == "succeeded"
+    assert shop.list_running() == ["web:1"]
+
+
+def test_scaling_a_dependency_to_0_ends_the_wait(shop):
+    shop.deploy(report=spec("web:2", where=NOWHERE), web=spec("web:1", labels={"depends-on": "report"}))
+    shop.sleep(3)
+    shop.scale(report=0)
+    shop.sleep(3)
+    assert shop.list_running() == ["web:1"]

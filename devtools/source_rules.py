@@ -71,7 +71,8 @@ def find_read_sentences(package: Path) -> list[str]:
         f"{path.relative_to(package.parent)}:{line} compares or splits a sentence. "
         f"Decide on a code of core/objects/causes/codes.py; only {DECODER} reads sentences"
         for path in _list_sources(package)
-        if path != package / DECODER and not _is_migration(path.relative_to(package))
+        if path not in (package / DECODER, package / "shared/api_errors.py")
+        and not _is_migration(path.relative_to(package))
         for line in _list_reading_lines(_parse(path.read_text()), path.relative_to(package))
     ]
 

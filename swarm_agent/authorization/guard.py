@@ -29,8 +29,9 @@ from swarm_agent.core.api.readiness import is_managing, must_be_manager
 from swarm_agent.core.api.routing import ApiRoute, RouteClass, RouteTable
 from swarm_agent.core.http.server import ClientConnection, HttpError, Request, Response, error_response
 from swarm_agent.core.objects import limits
-from swarm_agent.core.objects.errors import SwarmError, strip_rpc_prefix
+from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.stored.identity_records import Identity
+from swarm_agent.shared.api_errors import strip_rpc_prefix
 
 _RESTRICTED = RouteTable(RESTRICTED_ROUTES)
 

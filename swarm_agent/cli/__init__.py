@@ -16,16 +16,18 @@ from typing import Any
 from swarm_agent.cli.client import (
     AGENT_SOCKET,
     SSH,
-    Failed,
     add_command,
     call,
     close_links,
     refuse_old_releases,
+    to_failure,
 )
 from swarm_agent.cli.help import POINTERS, CommandParser, build_completion, skip_endpoint_options
 from swarm_agent.cli.projects.short_names import complete_services, complete_stack
 from swarm_agent.cli.projects.swarm_choice import choose_swarm
 from swarm_agent.cli.terminal import guard_terminal
+from swarm_agent.shared.api_errors import strip_rpc_prefix
+from swarm_agent.shared.client.requests import ApiError
 
 # The modules whose ``register`` adds these commands, in the order of the reference.
 _MODULES = {
@@ -78,8 +80,6 @@ def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     if "FeatureLevel" in swarm:
         print(f"level     {swarm['FeatureLevel']}")
     if swarm["Error"]:
-        from swarm_agent.core.objects.errors import strip_rpc_prefix  # noqa: PLC0415 - slow to import
-
         print(f"error     {strip_rpc_prefix(swarm['Error'])}")
 
 
@@ -225,9 +225,10 @@ def _run(words: list[str]) -> None:
             complete_services(path, arguments)
             arguments.run(path, arguments)
         _print_pointer(arguments.command)
-    except Failed as err:
+    except ApiError as error:
         from swarm_agent.cli.projects.error_notes import list_notes  # noqa: PLC0415
 
+        err = to_failure(error)
         with contextlib.suppress(KeyboardInterrupt):  # a note may need a request
             sys.stderr.writelines(f"{note}\n" for note in list_notes(err, arguments, path))
         print(f"swarmctl: {err}", file=sys.stderr, flush=True)  # scripts read the last line

@@ -7,7 +7,6 @@ import atexit
 import contextlib
 import http.client
 import json
-import re
 import shlex
 import socket
 import sys
@@ -19,7 +18,9 @@ from urllib.parse import urlsplit
 
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
 from swarm_agent.cli.links.ssh_options import parse_destination
+from swarm_agent.shared import api_errors
 from swarm_agent.shared.client import release_check, repetition
+from swarm_agent.shared.client.requests import AgentClient, ApiError, Unreachable, read_refusal
 
 if TYPE_CHECKING:
     from swarm_agent.cli.manager_choice import ManagerChoice
@@ -36,9 +37,6 @@ UNKNOWN_ROUTE = (
     " that runs swarm-agent with -H ssh://USER@HOST or DOCKER_HOST"
 )
 _WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
-_READING_POSTS = re.compile(
-    r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress|runs/[^/]+/renew)(\?|$)"
-)
 _UNAVAILABLE = (502, 503, 504)
 _links: dict[str, AgentLink] = {}  # by URL
 _key_sources: dict[str, repetition.KeySource] = {}  # by path
@@ -54,21 +52,15 @@ _release_is_unknown = threading.Event()  # set while the command has yet to chec
 Run = Callable[[str, argparse.Namespace], None]  # the socket's path, and the parsed arguments
 
 
-class Failed(Exception):
+class Failed(ApiError):
     """The message is for the user. ``code``: swarmctl's exit code."""
 
-    status = 0  # of the error response, if there was one
-    cause_code = ""
-    may_have_arrived = False  # the request was sent, and got no response
-
     def __init__(self, message: str, code: int = EXIT_FAILED) -> None:
-        from swarm_agent.core.objects.errors import strip_rpc_prefix  # noqa: PLC0415 - slow to import
-
-        super().__init__(strip_rpc_prefix(message))
+        super().__init__(message)
         self.code = code
 
 
-class AgentUnavailable(Failed):
+class AgentUnavailable(Failed, Unreachable):
     """The agent cannot be reached or cannot serve yet, as during its restart or an election."""
 
 
@@ -231,19 +223,17 @@ def call(path: str, method: str, target: str, body: Any = None, patience_s: floa
     Raises:
         Failed: the agent cannot be reached, or it refused.
     """
-    return _decode(path, exchange(path, method, target, body, patience_s))
-
-
-def _decode(path: str, data: bytes) -> Any:
     try:
-        return json.loads(data) if data.strip() else None
-    except ValueError as err:
-        raise Failed(f"the response of {path} is not JSON: is swarm-agent listening there?") from err
+        return CommandClient(path, patience_s).call(method, target, body=body)
+    except Failed:
+        raise
+    except ApiError as err:
+        raise to_failure(err) from err
 
 
 def fetch(path: str, target: str) -> str:
     """The text at ``target``. Raises Failed."""
-    return exchange(path, "GET", target, None).decode()
+    return str(CommandClient(path).call("GET", target, raw=True).decode())
 
 
 @contextlib.contextmanager
@@ -281,13 +271,15 @@ def _find_refusal(path: str) -> str:
         response, body = _send(path, ("GET", target), None, {}, timeout_s, is_repeatable=True)
         if response.status >= 400:
             raise make_failure(response.status, body)
-        return _decode(path, body)
+        return json.loads(body)
 
-    with contextlib.suppress(Failed, LookupError, TypeError):  # it is no manager, or its engine is down
+    with contextlib.suppress(
+        Failed, LookupError, TypeError, ValueError
+    ):  # it is no manager, or its engine is down
         return release_check.judge_level(read("/info", _CHECK_PATIENCE_S)["Swarm"]["FeatureLevel"])
     try:
         return release_check.judge_release(read(release_check.RELEASE_PATH, PATIENCE_S)["info"]["version"])
-    except (LookupError, TypeError):
+    except (LookupError, TypeError, ValueError):
         return UNKNOWN_ROUTE
 
 
@@ -301,15 +293,11 @@ def send_request(
     is_repeatable: bool,
 ) -> tuple[http.client.HTTPResponse, bytes]:
     """Return the response of any status, and its body. ``request``: method and target. Raises Failed."""
-    if not _is_read(*request):
+    if not repetition.is_read(*request):
         check_release(path)
     response, content = _send(path, request, body, headers, timeout_s, is_repeatable=is_repeatable)
     check_release(path, response)
     return response, content
-
-
-def _is_read(method: str, target: str) -> bool:
-    return method == "GET" or _READING_POSTS.match(target) is not None
 
 
 def _send(
@@ -387,83 +375,47 @@ def open_response(connection: ApiConnection, path: str, target: str) -> http.cli
             return response
 
 
-def exchange(path: str, method: str, target: str, body: Any = None, patience_s: float = PATIENCE_S) -> bytes:
-    """The answer's body as it is. Raises Failed."""
-    content = None if body is None else json.dumps(body).encode()
-    headers = {} if body is None else {"Content-Type": "application/json"}
-    send = _send_read if _is_read(method, target) else _send_write
-    answer, data = send(path, (method, target), content, headers, patience_s)
-    stale = answer.getheader("Swarm-Stale")
-    if stale and NEEDS_LEADER.get():
-        raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
-    said_before = bool(_stale)
-    _stale[:] = [stale] if stale else []
-    if stale and not said_before:
-        seconds = stale.partition(" ")[2]
-        print(
-            f"warning: the swarm has no leader, so this is its state from {seconds} s ago (docker info "
-            "names the missing managers)",
-            file=sys.stderr,
-        )
-    if answer.status >= 400:
-        raise make_failure(answer.status, data)
-    return data
+class CommandClient(AgentClient):
+    """``patience_s``: how long the agent may be silent."""
 
+    syntax = "swarmctl"
 
-def _send_read(
-    path: str, request: tuple[str, str], body: bytes | None, headers: Mapping[str, str], timeout_s: float
-) -> tuple[http.client.HTTPResponse, bytes]:
-    manager = get_manager(path)
-    response, content = send_request(path, request, body, headers, timeout_s, is_repeatable=True)
-    if _replace_unfit_manager(path, manager, response, content):
-        response, content = send_request(path, request, body, headers, timeout_s, is_repeatable=True)
-    if response.status < 400:
-        _get_key_source(path).note_success(response.getheader(repetition.INDEX_HEADER))
-    return response, content
+    def __init__(self, path: str, patience_s: float = PATIENCE_S) -> None:
+        super().__init__(path, _key_sources.setdefault(path, repetition.KeySource()))
+        self._patience_s = patience_s
+        self._last_key = ""
 
+    def exchange(
+        self, method: str, target: str, data: bytes | None, headers: Mapping[str, str]
+    ) -> tuple[http.client.HTTPResponse, bytes]:
+        """A read, and a write that is being repeated, also leave a manager that cannot serve them."""
+        manager, is_read = get_manager(self.path), repetition.is_read(method, target)
+        key = headers.get(repetition.KEY_HEADER, "")
+        is_repeated, self._last_key = bool(key) and key == self._last_key, key
+        request = (self.path, (method, target), data, headers, self._patience_s)
+        reply = send_request(*request, is_repeatable=is_read)
+        if (is_read or is_repeated) and _replace_unfit_manager(self.path, manager, *reply) and is_read:
+            return send_request(*request, is_repeatable=True)
+        return reply
 
-def _get_key_source(path: str) -> repetition.KeySource:
-    return _key_sources.setdefault(path, repetition.KeySource())
-
-
-def _make_key_headers(path: str, request: tuple[str, str]) -> dict[str, str]:
-    if not repetition.takes_key(*request):
-        return {}
-    if (source := _get_key_source(path)).needs_read:
-        _send_read(path, ("GET", repetition.INDEX_TARGET), None, {}, PATIENCE_S)
-    return source.make_headers()
-
-
-def _send_write(
-    path: str, request: tuple[str, str], body: bytes | None, headers: Mapping[str, str], timeout_s: float
-) -> tuple[http.client.HTTPResponse, bytes]:
-    """Send a write, and repeat it with its key until its outcome is known. Raises Failed."""
-    key = _make_key_headers(path, request)
-    attempts = repetition.Repetition(may_repeat=bool(key))
-    while True:
-        manager = get_manager(path)
-        try:
-            response, content = send_request(
-                path, request, body, {**headers, **key}, timeout_s, is_repeatable=False
+    def check_response(self, response: http.client.HTTPResponse, content: bytes) -> None:
+        stale = response.getheader("Swarm-Stale")
+        if stale and NEEDS_LEADER.get():
+            raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
+        if stale and not _stale:
+            print(
+                f"warning: the swarm has no leader, so this is its state from {stale.partition(' ')[2]} s "
+                "ago (docker info names the missing managers)",
+                file=sys.stderr,
             )
-        except Failed as err:
-            failure, is_lost = err, err.may_have_arrived
-            if not isinstance(err, AgentUnavailable):  # such as a refused login, which is never repeated
-                attempts.is_in_doubt |= is_lost
-            elif attempts.wait_after_loss(may_have_arrived=is_lost):
-                continue
-            break
-        if attempts.is_in_doubt:
-            _replace_unfit_manager(path, manager, response, content)
-        cause = make_failure(response.status, content).cause_code if response.status >= 400 else ""
-        if not attempts.wait_after_response(response.status, cause):
-            if not attempts.is_in_doubt:
-                return response, content
-            failure = make_failure(response.status, content)
-            break
-    if attempts.is_in_doubt:
-        failure.args, failure.code = (f"{failure}\n{OUTCOME_UNKNOWN}",), EXIT_TIMED_OUT
-    raise failure
+        _stale[:] = [stale] if stale else []
+        if response.status >= 300:
+            raise make_failure(response.status, content)
+
+    def report_doubt(self, error: ApiError) -> ApiError:
+        failure = type(to_failure(error))(f"{error}\n{OUTCOME_UNKNOWN}", EXIT_TIMED_OUT)
+        failure.status, failure.cause = error.status, error.cause
+        return failure
 
 
 def _replace_unfit_manager(path: str, manager: str, response: http.client.HTTPResponse, body: bytes) -> bool:
@@ -478,21 +430,19 @@ def _replace_unfit_manager(path: str, manager: str, response: http.client.HTTPRe
 
 
 def make_failure(status: int, body: bytes) -> Failed:
-    """Return the exception for an error response, which may come from a proxy or an engine instead."""
-    from swarm_agent.core.objects.causes import decoder  # noqa: PLC0415 - slow to import
-    from swarm_agent.core.objects.causes.codes import Cause  # noqa: PLC0415
+    """Return the exception for an error response."""
+    return to_failure(read_refusal(status, body))
 
-    try:
-        error = json.loads(body)
-        text, cause = str(error["message"]), decoder.read_api_error(error)
-    except (ValueError, LookupError, TypeError):
-        text = f"the server responded with status {status}: {body[:200].decode(errors='replace').strip()!r}"
-        cause = ""
-    kind = AgentUnavailable if status in _UNAVAILABLE else Failed
-    if status >= 500 and cause == Cause.NO_LEADER:  # like Docker's, some of these have the status 500
+
+def to_failure(error: ApiError) -> Failed:
+    """Give an error of the client library its exit code, and the class that shows whether to wait."""
+    if isinstance(error, Failed):
+        return error
+    kind = AgentUnavailable if error.status in _UNAVAILABLE else Failed
+    if error.status >= 500 and error.cause == api_errors.NO_LEADER:  # like Docker's, some have the status 500
         kind = LeaderMissing
-    failure = kind(UNKNOWN_ROUTE if cause == Cause.UNKNOWN_ROUTE else text)
-    failure.status, failure.cause_code = status, cause
+    failure = kind(UNKNOWN_ROUTE if error.cause == api_errors.UNKNOWN_ROUTE else str(error))
+    vars(failure).update(vars(error))
     return failure
 
 

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed, add_command, call, exchange
+from swarm_agent.cli.client import CommandClient, Failed, add_command, call
 from swarm_agent.cli.incidents import fold_findings
 from swarm_agent.cli.services import explained
 from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
@@ -302,7 +302,11 @@ def _told(path: str, view: TopView, height: int) -> list[str]:
     name = quote(view.asked, safe="")
     try:
         if view.logs:
-            return log_lines(exchange(path, "GET", f"/services/{name}/logs?stdout=1&stderr=1&tail={height}"))
+            return log_lines(
+                CommandClient(path).call(
+                    "GET", f"/services/{name}/logs?stdout=1&stderr=1&tail={height}", raw=True
+                )
+            )
         return explained(call(path, "GET", f"/swarm-agent/services/{name}/why")) if name else []
     except Failed as err:
         return [str(err)]

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import AgentClient
 from ansible_collections.swarm.cluster.plugins.modules import swarm_containers
 
 from tests.lib.ansible_modules import run_module
@@ -17,16 +18,16 @@ def run(monkeypatch, capsys, tmp_path):
     """``responses``: for each request, its responses in order; the last one is repeated."""
 
     def run(module, responses, **options):
-        responses = {"GET /info": [INFO], "GET /swarm-agent/volumes": [[]], **responses}
+        responses = {"GET /info": [INFO], "GET /version": [{}], "GET /swarm-agent/volumes": [[]], **responses}
 
         def respond(_client, method, path, *_):
-            queue = responses[f"{method} {path}"]
+            queue = responses[f"{method} {path.removeprefix('/v1.41')}"]
             response = queue.pop(0) if len(queue) > 1 else queue[0]
             if isinstance(response, Exception):
                 raise response
             return response
 
-        monkeypatch.setattr(Client, "_once", respond)
+        monkeypatch.setattr(AgentClient, "call", respond)
         monkeypatch.setattr(time, "sleep", lambda _seconds: None)
         socket = None if "engine_socket" in options else str(tmp_path / "unused")
         return run_module(capsys, socket, module, **options)
@@ -145,8 +146,8 @@ def test_container_of_a_committed_task_is_kept(run, tmp_path):
 def test_lost_leader_does_not_deny_an_earlier_change(monkeypatch, has_changed):
     stale = SimpleNamespace(status=200, getheader={"Swarm-Stale": "7 30"}.get)
     monkeypatch.setattr(Client, "exchange", lambda *_: (stale, b"{}"))
-    client = Client("unused", 1)
+    client = Client("unused", 1, patience=0)
     client.awaits_change = has_changed
     with pytest.raises(ApiError, match="does not have a leader") as failed:
-        client._once("GET", "/swarm-agent/progress", None, None, None, False)
+        client.get("/swarm-agent/progress")
     assert ("Nothing was changed" in str(failed.value)) is not has_changed

@@ -66,7 +66,7 @@ def _start_backup(path: str, name: str, target: str, body: Json) -> Any:
     try:
         return call(path, "POST", f"{target}/backup", body)
     except Failed as err:
-        if err.cause_code != Cause.BACKUP_RUNNING:
+        if err.cause != Cause.BACKUP_RUNNING:
             raise
         if running := call(path, "GET", target)["Operation"]:
             if not running["Automatic"]:

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final, Literal, Self
 
 import msgspec
@@ -14,12 +13,6 @@ from swarm_agent.core.objects.causes.codes import Cause
 
 UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeError, RecursionError)
 """What msgspec raises for bytes that are not what they should be, such as text that is not UTF-8."""
-_RPC_PREFIX: Final = re.compile(r"rpc error: code = \w+ desc = ")
-
-
-def strip_rpc_prefix(message: str) -> str:
-    """Remove the gRPC prefix that the API adds for Docker's clients, wherever a message quotes it."""
-    return _RPC_PREFIX.sub("", message)
 
 
 class Conflict(msgspec.Struct, frozen=True, order=True, rename="pascal"):

@@ -126,9 +126,9 @@ def shop(request):
 def move(shop, monkeypatch, capsys):
     """Run ``swarmctl stack move`` in the project ``shop``, and return its output."""
 
-    def exchange(_path, method, target, body=None, _patience_s=0):
+    def call(_client, method, target, _query=None, body=None, **_more):
         try:
-            return json.dumps(shop.api(method, target, body)).encode()
+            return shop.api(method, target, body)
         except ApiError as error:
             raise client.make_failure(error.status, json.dumps(error.body).encode()) from None
 
@@ -137,7 +137,7 @@ def move(shop, monkeypatch, capsys):
         moves.move("", argparse.Namespace(stack=stack, node=node, **options))
         return "".join(capsys.readouterr())
 
-    monkeypatch.setattr(client, "exchange", exchange)
+    monkeypatch.setattr(client.CommandClient, "call", call)
     monkeypatch.setattr(moves, "find_stack", lambda: "shop")
     monkeypatch.setattr(operations, "time", SimpleNamespace(sleep=shop.sleep))
     return run

@@ -4,6 +4,7 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.cli import doctor, terminal
+from swarm_agent.cli.client import Failed
 
 
 def test_terminal_table_shows_user_text_literally(capsys, monkeypatch):
@@ -51,7 +52,7 @@ def test_errors_and_findings_wrap_only_on_a_terminal(capsys, monkeypatch, is_ter
 
     def fail(*_):
         doctor._show({"Code": "A", "Node": "", "Severity": "note", "What": text, "Means": text, "Do": text})
-        raise cli.Failed(text)
+        raise Failed(text)
 
     monkeypatch.setenv("COLUMNS", "40")
     monkeypatch.setattr(cli, "call", fail)

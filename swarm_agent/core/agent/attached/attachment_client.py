@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Iterable
 import msgspec
 
 from swarm_agent.core.network.model.contract import Endpoint, LocalNetwork, NetworkView, Overlay
-from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.core.objects.errors import UNDECODABLE, SwarmError, Unavailable
 from swarm_agent.core.objects.stored.records import Attachment, AttachmentState
 from swarm_agent.core.rpc.messages import CommandReply
+from swarm_agent.shared.api_errors import read_api_error
 
 APPLY_TIMEOUT_S = 60.0  # a busy host may have to set up many overlays first
 FIRST_VIEW_TIMEOUT_S = 15.0
@@ -95,7 +95,7 @@ class AttachmentClient:
             return reply
         try:
             body = msgspec.json.decode(reply.body)
-            text, cause = str(body["message"]), decoder.read_api_error(body)
+            text, cause = str(body["message"]), read_api_error(body)
         except (*UNDECODABLE, KeyError, TypeError):
             text, cause = reply.body.decode(errors="replace"), ""
         if reply.status == 503:

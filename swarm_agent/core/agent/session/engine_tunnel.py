@@ -13,10 +13,11 @@ from swarm_agent.core.agent.tasks.task_ports import connect_port
 from swarm_agent.core.http.client import EngineConnection
 from swarm_agent.core.http.hijacked_streams import detach_socket
 from swarm_agent.core.objects import limits
-from swarm_agent.core.objects.errors import SwarmError, strip_rpc_prefix
+from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.rpc.grpc import Call
 from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
 from swarm_agent.core.system.sockets import read_batches, reset_on_close
+from swarm_agent.shared.api_errors import strip_rpc_prefix
 
 log = logging.getLogger(__name__)
 

@@ -7,37 +7,17 @@ sentence without a known cause.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Any
 
 from swarm_agent.core.objects.causes.codes import Cause
 
 _PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
 
-_NO_LEADER = ("does not have a leader", "is not the leader")
-_LOST_LEADER = (
-    "cannot reach the manager at",
-    "leadership was lost before",
-)  # releases before 0.13 stored no code
 _READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
 _BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
 
 
 def decode_task_error(error: str) -> str:
     return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""
-
-
-def read_api_error(body: Mapping[str, Any]) -> str:
-    """Return the cause in the body of an error response.
-
-    The engine, which gets the paths that agents do not know, sends none. Nor does an error that came by RPC.
-    """
-    message = str(body["message"])
-    if message == "page not found":
-        return str(body.get("cause") or Cause.UNKNOWN_ROUTE)
-    if any(text in message for text in _LOST_LEADER):
-        return str(body.get("cause") or Cause.OUTCOME_UNKNOWN)
-    return str(body.get("cause") or (Cause.NO_LEADER if any(text in message for text in _NO_LEADER) else ""))
 
 
 def reports_missing_image(task_error: str) -> bool:

@@ -21,7 +21,7 @@ from swarm_agent.core.api.leader.execute import at_leader, note
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.http.server import CHUNK, HttpError, Request, Streamed
 from swarm_agent.core.objects.commands import ReportBackupDamage
-from swarm_agent.core.objects.errors import FailedPrecondition, SwarmError, strip_rpc_prefix
+from swarm_agent.core.objects.errors import FailedPrecondition, SwarmError
 from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeStep
 from swarm_agent.data.api.operation_writes import complete_backup
 from swarm_agent.data.api.volume_operations import parse_backup_id, parse_list_backups
@@ -30,6 +30,7 @@ from swarm_agent.data.backups.control.credentials import check_secrets
 from swarm_agent.data.leader.volume_steps import add_credentials
 from swarm_agent.data.map import managed
 from swarm_agent.data.node.volume_support import FOLDER
+from swarm_agent.shared.api_errors import strip_rpc_prefix
 
 if TYPE_CHECKING:
     from swarm_agent.data.backups.node.backup_files import BackupEntry, BackupReader

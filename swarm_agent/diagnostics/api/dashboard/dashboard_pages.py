@@ -14,7 +14,6 @@ from swarm_agent.core.control.orchestrator.restart import has_exited
 from swarm_agent.core.http.server import HttpError, Request, Response
 from swarm_agent.core.objects.commands import Examine
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.errors import strip_rpc_prefix
 from swarm_agent.core.objects.samples import ALL_TASKS
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.diagnostics.api import scoped_parts, what_if
@@ -33,6 +32,7 @@ from swarm_agent.diagnostics.dashboard.layout import get_access, render
 from swarm_agent.diagnostics.dashboard.status import list_explained
 from swarm_agent.diagnostics.findings.explain import history
 from swarm_agent.diagnostics.views.overview import SwarmFacts
+from swarm_agent.shared.api_errors import strip_rpc_prefix
 from swarm_agent.stacks.deployments.service_state import classify_service, find_culprit
 
 RECENT_CHANGES = 1000  # summarized as the overview's events

@@ -13,7 +13,6 @@ from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.leader.revision_writes import digest_moves
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.http.server import HttpError, Request
-from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import (
     AnyCommand,
     DryRun,
@@ -26,13 +25,13 @@ from swarm_agent.core.objects.commands import (
     UpdateNode,
     UpdateService,
 )
-from swarm_agent.core.objects.errors import strip_rpc_prefix
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.compose_words import describe_change
 from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.diagnostics.api import what_if
 from swarm_agent.diagnostics.dashboard.layout import count, slot
+from swarm_agent.shared.api_errors import read_api_error, strip_rpc_prefix
 from swarm_agent.status.task_facts import node_name
 
 ServiceCommand = ControlServices | RunJob | RollBackService | PauseUpdate | UpdateService
@@ -110,7 +109,7 @@ async def ask_leader(backend: Reader, request: Request, command: AnyCommand, key
     body: Json = msgspec.json.decode(response.body or b"{}")
     if response.status >= 400:
         error = HttpError(response.status, strip_rpc_prefix(body["message"]))
-        raise error.with_cause(decoder.read_api_error(body))
+        raise error.with_cause(read_api_error(body))
     return body
 
 

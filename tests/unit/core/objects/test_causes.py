@@ -14,6 +14,7 @@ from swarm_agent.core.objects.errors import NoLeader
 from swarm_agent.core.objects.stored.records import NodeStatus, Reason, TaskStatus, UpdateStatus
 from swarm_agent.core.raft.errors import NotLeader
 from swarm_agent.core.rpc.grpc import Redirect
+from swarm_agent.shared.api_errors import read_api_error
 
 
 def test_codes_never_change():
@@ -52,12 +53,12 @@ def test_errors_of_the_agent_are_redacted_and_shortened():
     ("message", "cause"), [("page not found", "unknown_route"), ("service web not found", "")]
 )
 def test_error_of_the_engine_is_decoded(message, cause):
-    assert decoder.read_api_error({"message": message}) == cause
+    assert read_api_error({"message": message}) == cause
 
 
 @pytest.mark.parametrize("error", [NoLeader(), NotLeader(None), Redirect("")])
 def test_error_that_came_by_rpc_is_decoded(error):
-    assert decoder.read_api_error({"message": str(error)}) == Cause.NO_LEADER
+    assert read_api_error({"message": str(error)}) == Cause.NO_LEADER
 
 
 def test_remaining_texts_are_decoded():
@@ -72,4 +73,4 @@ def test_code_overrides_the_sentence():
     assert update.cause.code == Cause.REQUESTED
     assert Reason(code="volume", nodes=1, text="reworded", cause_code="volume_held").cause == "volume_held"
     assert NodeStatus(state=NodeState.DOWN, message="reworded", message_code="heartbeat_failure").is_silent
-    assert decoder.read_api_error({"message": "reworded", "cause": "no_leader"}) == Cause.NO_LEADER
+    assert read_api_error({"message": "reworded", "cause": "no_leader"}) == Cause.NO_LEADER

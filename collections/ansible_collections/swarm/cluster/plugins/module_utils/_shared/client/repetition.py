@@ -27,11 +27,25 @@ _LEADER_PATHS = re.compile(
     r"|policies|rebalance|restored-data|secrets|services(?!/control/progress)|stacks|state-backup"
     r"|trusted-fronts|volumes|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
 )
+_READING_POSTS = re.compile(
+    r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress"
+    r"|runs/[^/]+/renew)$"
+)
+_DRAFT = re.compile(r"^/swarm-agent/drafts/[^/]+(?=/(?!commit$))")
+
+
+def _get_route(target: str) -> str:
+    return _DRAFT.sub("", target.partition("?")[0])
+
+
+def is_read(method: str, target: str) -> bool:
+    """Return whether a request can be repeated without a key."""
+    return method == "GET" or _READING_POSTS.match(_get_route(target)) is not None
 
 
 def takes_key(method: str, target: str) -> bool:
     """Return whether the leader serves this write. No other request is protected by a key."""
-    return method != "GET" and _LEADER_PATHS.match(target.partition("?")[0]) is not None
+    return method != "GET" and _LEADER_PATHS.match(_get_route(target)) is not None
 
 
 class KeySource:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import secrets
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -23,6 +24,7 @@ from swarm_agent.data.backups.repository.restic import (
     ResticRepository,
     ResticSnapshot,
 )
+from swarm_agent.data.backups.repository.scratch import create_repository
 from swarm_agent.data.node import files, processes
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.step_traits import get_traits
@@ -62,15 +64,15 @@ async def read_backup(repository: ResticRepository, snapshot: str) -> None:
 
     async def read() -> None:
         async with _open_scratch(repository) as scratch:
-            copy = scratch / "copy"
+            copy, password = scratch / "copy", secrets.token_hex(32)
             options = (f"--repo={copy}", f"--cache-dir={scratch / 'cache'}", "--no-lock", "--quiet")
-            await repository.execute("init", *options)
+            await defer_cancellation(asyncio.to_thread(create_repository, copy, password))
             async with supervise(_keep_discarding(copy)):
-                await repository.execute("copy", *options, snapshot)
+                await repository.execute("copy", *options, snapshot, password=password)
             _check_copied(repository, snapshot, copy)
             await _discard_packs(copy)
             # ``copy`` skips the data that the index lacks. The copy's directories are still in the cache.
-            await repository.execute("stats", *options, "--mode=raw-data")
+            await repository.execute("stats", *options, "--mode=raw-data", password=password)
 
     await _confirm(read)
 

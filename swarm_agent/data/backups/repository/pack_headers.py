@@ -47,7 +47,7 @@ def replace_pack(file: IO[bytes], blobs: Sequence[PackedBlob], key: MasterKey) -
         listed = [blob for blob in listed if blob.offset < end]
         if (rest := size - _measure(listed) - _ENTRY) > NONCE + MAC:
             listed.append(PackedBlob(end, rest, os.urandom(32).hex(), blobs[0].is_tree))
-    header = _encrypt(b"".join(map(_encode, listed)), key)
+    header = encrypt(b"".join(map(_encode, listed)), key)
     trailer = header + struct.pack("<I", len(header))
     os.ftruncate(file.fileno(), 0)
     os.pwrite(file.fileno(), trailer, max(size - len(trailer), 0))
@@ -77,7 +77,7 @@ def _is_authentic(data: bytes, length: int, key: MasterKey) -> bool:
     return hmac.compare_digest(_compute_mac(data[:NONCE], data[NONCE:-MAC], key), data[-MAC:])
 
 
-def _encrypt(plaintext: bytes, key: MasterKey) -> bytes:
+def encrypt(plaintext: bytes, key: MasterKey) -> bytes:
     nonce = os.urandom(NONCE)
     ciphertext = Cipher(algorithms.AES(key.encrypt), modes.CTR(nonce)).encryptor().update(plaintext)
     return nonce + ciphertext + _compute_mac(nonce, ciphertext, key)

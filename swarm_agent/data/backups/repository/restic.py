@@ -503,9 +503,9 @@ class ResticRepository:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
         environment = self._environment | ({"RESTIC_PASSWORD": password} if password else {})
-        if argv[0] == "copy":  # ``--repo`` names the destination, which has the same password
+        if argv[0] == "copy":  # ``--repo`` and ``password`` are those of the destination
             environment |= {
-                f"RESTIC_FROM_{k}": environment[f"RESTIC_{k}"] for k in ("REPOSITORY", "PASSWORD")
+                f"RESTIC_FROM_{k}": self._environment[f"RESTIC_{k}"] for k in ("REPOSITORY", "PASSWORD")
             }
         self.errors.clear()
         self._damage = ""

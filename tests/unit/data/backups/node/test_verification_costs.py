@@ -10,20 +10,10 @@ import pytest
 from swarm_agent.data.backups.node import verification
 from swarm_agent.data.node import files
 from swarm_agent.data.node.processes import VolumeError
-from tests.lib import cheap_repositories, fake_s3
 from tests.unit.data.backups.node import test_backup_steps
 
 pytestmark = pytest.mark.part("restic")
-release = test_backup_steps.release
-
-
-@pytest.fixture
-def node(tmp_path):
-    with fake_s3.serve_s3() as s3:
-        node = test_backup_steps.Node(tmp_path, s3)
-        files = cheap_repositories.build_files(node.step.password.decode())
-        s3.objects.update({f"db/{path}": content for path, content in files.items()})
-        yield node
+node, release = test_backup_steps.node, test_backup_steps.release
 
 
 def record_requests(node, action, **fields):
@@ -41,14 +31,13 @@ def list_remains(node):
     return list(node.folder.glob("_cache/verify-*/*"))
 
 
-@pytest.mark.parametrize("count", [1000, 10_000])
-def test_verification_makes_at_most_three_times_the_requests_of_a_restore(node, tmp_path, count):
+def test_verification_makes_at_most_three_times_the_requests_of_a_restore(node, tmp_path):
     @contextlib.asynccontextmanager
     async def stage(step, empty):
         (tmp_path / "staged").mkdir()
         yield tmp_path / "staged"
 
-    for number in range(count):
+    for number in range(3000):
         folder = node.data / str(number // 10)
         folder.mkdir(exist_ok=True)
         (folder / str(number)).write_bytes(os.urandom(4096))

@@ -19,6 +19,7 @@ from swarm_agent.data.backups.repository import restic
 from swarm_agent.data.node.processes import VolumeError
 from tests.cluster import backup_programs
 from tests.lib import fake_s3
+from tests.lib.cheap_repositories import create_repository, store_repository
 
 pytestmark = pytest.mark.part("restic")
 
@@ -65,7 +66,9 @@ class Node:
 @pytest.fixture
 def node(tmp_path):
     with fake_s3.serve_s3() as s3:
-        yield Node(tmp_path, s3)
+        node = Node(tmp_path, s3)
+        store_repository(s3, "db", node.step.password.decode())
+        yield node
 
 
 @pytest.mark.parametrize("fault", ["AccessDenied", "SlowDown", fake_s3.STALL, "NoSuchKey"])
@@ -73,8 +76,9 @@ def test_unreadable_repository_is_not_replaced(node, fault, monkeypatch):
     node.run("check")
     before = dict(node.s3.objects)
     node.s3.fault = lambda method, key: fault if key == "db/config" and method != "PUT" else None
-    monkeypatch.setattr(restic, "OPEN_TIMEOUT_S", 10)
     false_absence = fault == "NoSuchKey"
+    if not false_absence:
+        monkeypatch.setattr(restic, "OPEN_TIMEOUT_S", 3)
     with pytest.raises(VolumeError, match="--new-repository" if false_absence else "cannot open repository"):
         node.run("check", repository_exists=false_absence)
     assert node.s3.objects == before
@@ -181,6 +185,7 @@ def small_disk(tmp_path):
 
 def test_full_storage_is_named_and_keeps_the_earlier_backup(node, small_disk):
     node.policy = replace(node.policy, repository=str(small_disk), keep=(("last", 1),))
+    create_repository(small_disk / "db", node.step.password.decode())
     node.run("check")
     earlier = node.run("backup").backups[0].id
     (node.data / "rows").write_bytes(os.urandom(3_000_000))
@@ -239,7 +244,7 @@ def test_state_is_fetched_with_its_password_alone(node, tmp_path):
         backups.fetch("", Namespace(repository=node.s3.location, backup=backup, **files))
         return (tmp_path / "swarm.backup").read_text(), (tmp_path / "swarm.key").read_text().strip()
 
-    first = asyncio.run(back_up("lost"))
+    first = asyncio.run(back_up("lost"))  # it creates the repository
     assert fetch("latest") == ("archive 1", keys[0])
     asyncio.run(back_up("created-by-mistake"))
     with pytest.raises(Failed, match=f"several swarms: choose {first} of swarm lost"):

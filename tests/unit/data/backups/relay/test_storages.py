@@ -23,6 +23,7 @@ from swarm_agent.data.node.processes import VolumeError
 from tests.cluster import backup_programs
 from tests.fixtures.disks import node as disks
 from tests.lib import fake_s3
+from tests.lib.cheap_repositories import create_repository, store_repository
 from tests.lib.loopback_sshd import LoopbackSshd, write_script
 from tests.lib.relayed_backups import DirectLeader
 from tests.lib.released_state import load_fixture
@@ -134,10 +135,13 @@ def rclone(tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["s3", "rest", "sftp", "rclone"])
-def test_worker_backs_up_to_the_repository_that_restic_reaches_directly(request, kind):
+def test_worker_backs_up_to_the_repository_that_restic_reaches_directly(request, kind, tmp_path):
     worker = request.getfixturevalue(kind)
     assert worker.run("lookup", final=True).backups == ()
     worker.run("check")
+    if kind != "s3":  # The relay has created it. From here on, its key shall open at once.
+        shutil.rmtree(tmp_path / "served/db")
+        create_repository(tmp_path / "served/db", PASSWORD.decode())
     first = worker.run_directly("backup", started_at=1).backups[0].id
     (worker.data / "rows").write_bytes(rows := os.urandom(3_000_000))
     second = worker.run("backup", started_at=2).backups[0].id
@@ -148,8 +152,8 @@ def test_worker_backs_up_to_the_repository_that_restic_reaches_directly(request,
     assert worker.leader.storage_errors == {}
 
 
-def test_worker_changes_keys_and_repairs(rclone):
-    rclone.run("check")
+def test_worker_changes_keys_and_repairs(rclone, tmp_path):
+    create_repository(tmp_path / "served/db", PASSWORD.decode())
     saved = rclone.run("backup").backups[0].id
     rclone.run("repair")
     change = {"password": b"new", "former_passwords": (PASSWORD,), "remove_keys": True}
@@ -182,7 +186,7 @@ def faulty(tmp_path):
     with fake_s3.serve_s3() as server:
         worker = Worker(tmp_path, server.location, fake_s3.CREDENTIALS | {"RCLONE_S3_NO_HEAD": "true"})
         worker.s3 = server
-        worker.run_directly("check")
+        store_repository(server, "db", PASSWORD.decode())
         yield worker
 
 
@@ -206,7 +210,7 @@ def test_storage_that_hangs_fails_the_step(faulty, monkeypatch):
     assert "does not respond" in faulty.leader.storage_errors["1"]
 
 
-def test_step_outlasts_a_lost_leader_but_not_a_swarm_without_one(rclone, monkeypatch):
+def test_step_outlasts_a_lost_leader_but_not_a_swarm_without_one(rclone, monkeypatch, tmp_path):
     leader, losses = rclone.leader, []
 
     def lose_leader(request):
@@ -215,7 +219,7 @@ def test_step_outlasts_a_lost_leader_but_not_a_swarm_without_one(rclone, monkeyp
             losses.append(asyncio.create_task(leader.close()))
             asyncio.get_running_loop().call_later(1, setattr, leader, "address", "successor")
 
-    rclone.run("check")
+    create_repository(tmp_path / "served/db", PASSWORD.decode())
     leader.on_request = lose_leader
     rclone.run("backup")
     assert losses

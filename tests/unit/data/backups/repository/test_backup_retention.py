@@ -12,7 +12,8 @@ from swarm_agent.core.objects.labels.volume_options import BackupPolicy, parse_r
 from swarm_agent.core.objects.spec.defaults import DAY, SECOND
 from swarm_agent.data.backups.repository import retention
 from swarm_agent.data.backups.repository.restic import ResticSnapshot
-from tests.lib.local_backups import LocalNode, release  # noqa: F401
+from tests.lib.cheap_repositories import create_repository
+from tests.lib.local_backups import PASSWORD, LocalNode, release  # noqa: F401
 
 pytestmark = [pytest.mark.part("restic"), pytest.mark.usefixtures("release")]
 NOW = time.time_ns()
@@ -65,7 +66,7 @@ def test_backup_dated_in_the_future_does_not_stay_the_latest(node, tags):
 
 def test_backup_without_its_companion_displaces_no_complete_one(node):
     node.policy = replace(node.policy, keep=(("last", 2),), schedule="@daily")
-    node.run("check", volume="wal")
+    create_repository(node.root / "backups/wal", PASSWORD)
     data = [node.back_up(operation_id=group) for group in "1234"]
     for group in "14":
         node.back_up(volume="wal", operation_id=group)

@@ -174,12 +174,13 @@ def test_failing_storage_is_no_damage(node, fault, monkeypatch):
     node.run("backup")
     before = dict(node.s3.objects)
     node.s3.fault = lambda method, key: fault if method == "GET" and key.startswith("db/data/") else None
-    monkeypatch.setattr(verification, "STALL_TIMEOUT_S", 8)
+    monkeypatch.setattr(verification, "STALL_TIMEOUT_S", 3)
     for action in ("verify", "repair"):
         with pytest.raises(VolumeError) as caught:
             node.run(action)
         assert not isinstance(caught.value, RepositoryDamaged)
     node.s3.fault = lambda method, key: None
+    monkeypatch.setattr(verification, "STALL_TIMEOUT_S", 600)
     node.policy = replace(node.policy, timeout=SECOND // 1000)  # it does not apply
     assert node.run("verify").backups
     assert {k: v for k, v in node.s3.objects.items() if "/data/" in k}.items() <= before.items()

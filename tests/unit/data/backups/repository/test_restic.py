@@ -15,6 +15,7 @@ from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.data.backups.repository import restic
 from swarm_agent.data.node.processes import VolumeError
 from tests.cluster import backup_programs
+from tests.lib.cheap_repositories import create_repository
 
 pytestmark = pytest.mark.part("restic")
 PASSWORD = "correct horse"
@@ -31,6 +32,12 @@ def connect(tmp_path):
         return restic.ResticRepository(str(base), "db", password, variables, tmp_path / "cache")
 
     return build
+
+
+@pytest.fixture
+def repository(connect, tmp_path):
+    create_repository(tmp_path / "db", PASSWORD)
+    return connect()
 
 
 @pytest.fixture
@@ -59,7 +66,7 @@ def describe(root):
 
 
 @run_in_loop
-async def test_restore_preserves_files_and_the_root(connect, source, tmp_path):
+async def test_restore_preserves_files_and_the_root(repository, source, tmp_path):
     (source / "_data").mkdir()
     (source / "_data/file").write_text("rows")
     (source / "hard").hardlink_to(source / "_data/file")
@@ -69,8 +76,6 @@ async def test_restore_preserves_files_and_the_root(connect, source, tmp_path):
         os.chown(path, 999, 998)
         path.chmod(0o2750)
         os.setxattr(path, "user.note", b"kept")
-    repository = connect()
-    await repository.prepare()
     saved = await repository.back_up(source, {"size": "4"}, ignore)
 
     snapshot = await repository.find_snapshot(saved[:8])
@@ -109,9 +114,7 @@ def hold_lock(path):
 
 
 @run_in_loop
-async def test_deletion_spares_other_backups_and_live_locks(connect, source, tmp_path):
-    repository = connect()
-    await repository.prepare()
+async def test_deletion_spares_other_backups_and_live_locks(repository, source, tmp_path):
     saved = []
     for index, swarm in enumerate(("former", "this", "this")):
         source = source.rename(tmp_path / f"snapshot-{index}")
@@ -144,9 +147,7 @@ async def test_dump_on_a_server_with_a_login(connect, tmp_path, monkeypatch):
 
 
 @run_in_loop
-async def test_stale_lock_is_removed_despite_a_banner(connect, source, tmp_path, monkeypatch):
-    repository = connect()
-    await repository.prepare()
+async def test_stale_lock_is_removed_despite_a_banner(repository, source, tmp_path, monkeypatch):
     saved = await repository.back_up(source, {}, ignore)
     with hold_lock(tmp_path / "db"):
         pass
@@ -187,11 +188,9 @@ async def test_sftp_repository_is_created_only_if_it_is_absent(connect, source, 
 
 
 @run_in_loop
-async def test_read_only_repository_restores_without_any_write(connect, source, tmp_path):
+async def test_read_only_repository_restores_without_any_write(repository, source, tmp_path):
     (source / "file").write_text("rows")
-    writer = connect()
-    await writer.prepare()
-    saved = await writer.back_up(source, {}, ignore)
+    saved = await repository.back_up(source, {}, ignore)
     before = describe(tmp_path / "db")  # a lock would change the time of its directory
     reader = restic.ResticRepository(str(tmp_path), "db", PASSWORD, {}, tmp_path / "cache", read_only=True)
     await reader.prepare()

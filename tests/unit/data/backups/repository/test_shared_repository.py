@@ -13,6 +13,7 @@ from swarm_agent.data.backups.node import backup_steps
 from swarm_agent.data.backups.repository import image_snapshots, state_archive
 from swarm_agent.data.backups.repository.restic import ResticRepository
 from swarm_agent.data.node.processes import VolumeError
+from tests.lib.cheap_repositories import create_repository
 from tests.lib.local_backups import PASSWORD, LocalNode, release  # noqa: F401
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
@@ -76,7 +77,7 @@ def test_state_of_a_restored_swarm_is_marked_unless_it_was_chosen(tmp_path, caps
 
     async def scenario(home):
         home.backend.state = "inactive"
-        await repository.prepare(create=True)
+        create_repository(tmp_path / "_swarm", PASSWORD)
         production = await store("0")
         assert "note:" not in await swarmctl(home, capsys, *fetch)
         assert not await is_restored_by_default(home)

@@ -14,7 +14,7 @@ from tests.cluster import programs
 from tests.unit.diagnostics.metrics.test_expressions import RULES, dashboard_expressions
 
 STEP = "10m"
-LATE = "1d2h"  # after this long, each rule with its series below fires
+SOON, LATE = "2h", "1d2h"  # by then each rule fires with its series below; only that of backups is late
 DOCTOR = ("NO_SPARE_MANAGER", "NODE_DOWN", "NODE_FULL", "CERTIFICATE_LATE", "SERVICE_SHORT", "UPDATE_PAUSED", "NETWORK_FULL", "STATE_DIFFERS")  # fmt: skip
 WELL = {
     'swarm_manager_leader{instance="a"}': "0",
@@ -79,7 +79,7 @@ def test_each_rule_fires_alone(promtool: str, tmp_path: Path) -> None:
         names = [fault, "SwarmWarningFinding"] if fault == "SwarmServiceDown" else [fault]
         firing = {
             "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
-            "eval_time": LATE,
+            "eval_time": LATE if fault in (None, "SwarmBackupOld") else SOON,
             "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in names if name],
         }
         cases.append({"interval": STEP, "input_series": _series(values), "promql_expr_test": [firing]})
@@ -109,7 +109,7 @@ def test_alerts_name_the_service_and_keep_other_findings(promtool, tmp_path):
     }
     checks = [
         {
-            "eval_time": LATE,
+            "eval_time": SOON,
             "alertname": name,
             "exp_alerts": [
                 {

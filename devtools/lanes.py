@@ -1,6 +1,6 @@
 """Decides which parts run at the same time.
 
-1. One lane is for the parts that only compute. Each of them already uses all cores.
+1. One lane is for the parts that only compute, or run single programs. Each uses all cores.
 2. Two lanes are for labs: parts with real daemons or a browser, which mostly wait, but have deadlines.
    A part with several workers takes both.
 3. A part that measures, soaks or emulates takes all lanes.

@@ -30,6 +30,7 @@ class Part(NamedTuple):
     env: str = ""  # defaults, as NAME=VALUE words
     timeout: int = 600  # seconds per test
     split: str = ""  # pytest-xdist's --dist, if the tests mostly wait
+    lab: bool = True  # False: its programs are short-lived, and need neither an engine nor hosts
     measures: bool = False  # whether other work on the machine would change its results
 
     @property
@@ -39,7 +40,7 @@ class Part(NamedTuple):
     @property
     def only_computes(self) -> bool:
         """Whether it has no daemons, hosts or browser to wait for, and so keeps every core busy."""
-        return self.needs in ("", OLDEST_PYTHON)
+        return not (self.lab and self.needs)
 
     @property
     def uses_hosts(self) -> bool:
@@ -85,8 +86,21 @@ _WITHOUT_HOSTS = (
         OLDEST_PYTHON,
         setup="devtools.oldest_python prepare",
         command="devtools.oldest_python",
+        lab=False,
     ),
     Part("sim-long", "long", 20),
+    Part(
+        "programs",
+        "long",
+        8,
+        f"{ENGINE} ssh rsync btrfs restic rclone skopeo node {BROWSER}",
+        f"{UNPACK}, {_RESTIC}",
+        lab=False,
+    ),
+    Part("restic", "long", 7, "root ssh docker", _RESTIC, lab=False),
+    Part(
+        "backup-methods", "long", 3, "root restic", f"{_RESTIC}, tests.cluster.database_programs", lab=False
+    ),
     Part("mutation", "optional", 20, command="devtools.mutation"),
     Part("data-guards", "optional", 10, command="devtools.mutation data data-node --operands"),
     Part("raft-conditions", "optional", 5, command="devtools.mutation --conditions"),
@@ -123,15 +137,7 @@ _FEATURES = (
         env=_PREINSTALLED,
         timeout=1500,
     ),
-    Part("restic", "long", 10, "root ssh docker", _RESTIC),
-    Part(
-        "backup-methods",
-        "long",
-        4,
-        "root restic",
-        f"{_RESTIC}, tests.cluster.database_programs",
-    ),
-    Part("https", "long", 14, f"{HOSTS} rsync node {BROWSER}", UNPACK, env=_PREINSTALLED),
+    Part("https", "long", 14, f"{HOSTS} rsync", UNPACK, env=_PREINSTALLED),
 )
 _FAULTS = (
     Part("host-faults", "long", 13, HOSTS, PREPARE, env=_PREINSTALLED, timeout=1800),

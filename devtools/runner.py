@@ -56,7 +56,7 @@ def choose_workers(part: Part) -> list[str]:
     """Return pytest-xdist's options. Real daemons have deadlines, so at most two labs share the machine."""
     if part.split:
         return [f"--numprocesses={lanes.LABS}", f"--dist={part.split}"]
-    return [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
+    return ["--numprocesses=logical", "--dist=worksteal"] if part.only_computes else []
 
 
 def build_command(part: Part, arguments: list[str], env: dict[str, str]) -> list[str]:

@@ -23,7 +23,7 @@ from tests.lib.ansible_modules import COLLECTIONS
 TASKS = Path(COLLECTIONS, "ansible_collections/swarm/cluster/playbooks/tasks")
 SWARM = "a" * 25
 BACKUP = b"SWARMBAK\0\0\0\x24cluster_id\xb9" + SWARM.encode() + b"sealed-state"
-SLOW = pytest.mark.part("cluster-volumes")
+SLOW = pytest.mark.part("programs")
 
 
 def test_restore_finds_the_key_of_its_swarm(tmp_path, monkeypatch):

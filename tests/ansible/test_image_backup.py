@@ -74,7 +74,7 @@ class Agent(http.server.BaseHTTPRequestHandler):
         pass
 
 
-@pytest.mark.part("cluster-services")
+@pytest.mark.part("programs")
 def test_backup_is_incremental_and_reports_what_it_lacks(tmp_path):
     image, folder = MadeImage(LARGE, make_layer(2)), tmp_path / "images"
     inventory = tmp_path / "inventory"

@@ -12,7 +12,7 @@ import pytest
 from devtools.hosts.swarm import play
 from swarm_agent.core.objects import features
 
-pytestmark = pytest.mark.part("cluster-services")
+pytestmark = pytest.mark.part("programs")
 
 TASKS = Path(__file__).parents[2] / "playbooks/tasks"
 MODES = {"slow": {"Replicated": {}}, "broken": {"Replicated": {}}, "job": {"ReplicatedJob": {}}}

@@ -8,7 +8,7 @@ import pytest
 
 from devtools.hosts.swarm import play
 
-pytestmark = pytest.mark.part("cluster-volumes")
+pytestmark = pytest.mark.part("programs")
 
 TASKS = Path(__file__).parents[2] / "playbooks/tasks/restore_source.yml"
 FIRST, SECOND = "backup 1111aaaa of 2026-01-01T03:00:00Z", "backup 2222bbbb of 2026-01-02T03:00:00Z"

@@ -8,7 +8,7 @@ import pytest
 from tests.cluster.network.lab import Space, run
 from tests.lib.ansible_modules import COLLECTIONS
 
-pytestmark = [pytest.mark.host, pytest.mark.part("cluster-volumes")]
+pytestmark = [pytest.mark.host, pytest.mark.part("programs")]
 MIB = 1024 * 1024
 FSTAB = "# comment\ntmpfs /scratch tmpfs defaults 0 0\n"
 

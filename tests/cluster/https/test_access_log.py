@@ -14,7 +14,7 @@ from swarm_agent.core.objects.stored.certificate_records import TrustedFronts
 from tests.cluster.https.loopback import HOST, build_view, follow_log, freeze_agent, read_log
 from tests.cluster.network.lab import until
 
-pytestmark = [pytest.mark.part("https"), pytest.mark.usefixtures("haproxy_release")]
+pytestmark = [pytest.mark.part("programs"), pytest.mark.usefixtures("haproxy_release")]
 ROUTES = (ProxyRoute("web", "web", (HOST,)), ProxyRoute("api", "api", (HOST,), "/api"))
 
 

@@ -12,7 +12,7 @@ from tests.browser.test_pages import CHROMIUM
 from tests.cluster.https.loopback import HOST, issue_once, route, run_proxy_host, serve
 from tests.cluster.https.test_route_responses import HSTS, HTML, TEXT, build_response, task  # noqa: F401
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 
 
 def hash_key():

@@ -18,7 +18,7 @@ def test_cut_response_is_an_error_on_the_oldest_release(tmp_path):
         check_cut_response(host, "2")
 
 
-@pytest.mark.part("https")
+@pytest.mark.part("programs")
 @pytest.mark.parametrize("kind", PROTOCOLS)
 def test_cut_response_is_an_error(host, tmp_path, kind):
     with serve_dying_task(host, tmp_path, kind):

@@ -22,7 +22,7 @@ from tests.cluster.https.test_route_responses import (  # noqa: F401
 )
 from tests.cluster.network.lab import until
 
-pytestmark = [pytest.mark.part("https"), pytest.mark.usefixtures("http2_on_every_release")]
+pytestmark = [pytest.mark.part("programs"), pytest.mark.usefixtures("http2_on_every_release")]
 LARGE = TEXT * 100
 
 

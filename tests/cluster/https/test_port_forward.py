@@ -11,7 +11,7 @@ import pytest
 from swarm_agent.core.network.kernel.namespaces import entered_at
 from swarm_agent.core.network.kernel.port_forward import forward_port
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 NODE_ADDRESS, OVERLAY_ADDRESS = "192.0.2.2", "198.51.100.2"
 
 

@@ -13,7 +13,7 @@ from tests.cluster.https.loopback import HOST, issue_once, reserve_port, route, 
 from tests.cluster.https.real_servers import SERVERS, run_server
 from tests.cluster.network.lab import run, until
 
-pytestmark = [pytest.mark.part("https"), pytest.mark.parametrize("server", SERVERS)]
+pytestmark = [pytest.mark.part("programs"), pytest.mark.parametrize("server", SERVERS)]
 
 REQUESTS = 1500
 STRAY_FAILURES = REQUESTS // 200  # of POSTs, by chance

@@ -26,7 +26,7 @@ from tests.cluster.https.haproxy import find_program
 from tests.cluster.https.loopback import CLIENT, FRONT, HOST, SECOND, STRANGER, curl, issue_once, route, serve
 from tests.cluster.network.lab import run, until
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 FORGED = f"-HX-Forwarded-For: {CLIENT}", f"-HX-Real-IP: {CLIENT}", "-HX-Forwarded-Proto: https"
 CHALLENGE = "/.well-known/acme-challenge/token"
 _ECHO_SERVER = """

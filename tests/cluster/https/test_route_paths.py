@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.https.loopback import CLIENT, HOST, curl, route, serve
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 ESCAPES = r"""../x .. ..?a a/../../x /../x %2e%2E/x .%2e/x ..%2fx a%2f..%2f..%2fx %252e%252e%252fx
     %%32%65%%32%65/x %25252525252e./x ..\x a\..\..\x ..%5cx ..%255cx ..;/x ..;a=b/x ..%3b/x ..%00x ..%20/x
     .%09./x ..%3fx ..%23x %c0%ae%c0%ae/x ..%c0%afx %u002e%u002e/x"""

@@ -17,7 +17,7 @@ from swarm_agent.https.proxy.traffic import STATISTICS_COMMAND, parse_rows
 from tests.cluster.https.loopback import HOST, SECOND, read_log, route, serve
 from tests.cluster.network.lab import until
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 
 TEXT = b"<p>Hello</p>\n" * 200
 HTML = "Content-Type: text/html; charset=utf-8"

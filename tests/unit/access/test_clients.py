@@ -21,7 +21,7 @@ from tests.lib.ansible_modules import run_module
 from tests.unit.access.identity_bed import FOREIGN, HIDDEN, plant_markers
 from tests.unit.core.api.backend_double import play
 
-pytestmark = pytest.mark.part("cluster-api")
+pytestmark = pytest.mark.part("programs")
 
 DEFAULT_SOCKET = "/run/swarm-agent/docker.sock"
 

@@ -19,7 +19,7 @@ from swarm_agent.core.objects.stored.certificate_records import AcmeSettings
 from swarm_agent.https.certificates import acme_client, bundles, jobs, settings
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 HOST = "shop.example.com"
 
 

@@ -28,7 +28,7 @@ from tests.lib.pebble import Pebble, QuietServer
 from tests.unit.https.certificates.test_dns_names import ORIGINAL, WILDCARD, declare, put_secret
 from tests.unit.https.certificates.test_whole_order import create_swarm, run_isolated, until
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 HOST, RECORD = "a.apps.example.com", "_acme-challenge.apps.example.com"
 RFC_2136 = f"ddns_server=127.0.0.1\nauth_token=hmac-sha256:acme:{KEY}\n"
 POWER_DNS = f"pdns_server=http://127.0.0.1:8081\nauth_token={TOKEN}\n"

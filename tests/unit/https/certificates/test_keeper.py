@@ -124,7 +124,7 @@ def test_chain_for_another_key_is_refused():
     play(story)
 
 
-@pytest.mark.parametrize("count", [25, pytest.param(1000, marks=pytest.mark.part("https"))])
+@pytest.mark.parametrize("count", [25, pytest.param(1000, marks=pytest.mark.part("programs"))])
 def test_each_certificate_writes_two_entries_and_polling_none(count):
     async def story(swarm, acme):
         acme.lifetime = datetime.timedelta(hours=15)

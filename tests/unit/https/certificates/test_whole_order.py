@@ -22,7 +22,7 @@ from tests.cluster.programs import require
 from tests.lib.pebble import Pebble, QuietServer
 from tests.unit.https.certificates.test_keeper import Swarm
 
-pytestmark = pytest.mark.part("https")
+pytestmark = pytest.mark.part("programs")
 HOST = "shop.example.com"
 
 

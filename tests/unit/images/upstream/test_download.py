@@ -21,7 +21,7 @@ from tests.cluster import programs
 from tests.lib import upstream_registry
 from tests.lib.sim_images import MadeImage, describe, digest_of, make_layer
 
-pytestmark = pytest.mark.part("cluster-services")
+pytestmark = pytest.mark.part("programs")
 
 INFO = {"RegistryConfig": {"InsecureRegistryCIDRs": ["127.0.0.0/8"]}}
 LAYER = make_layer(1, 2_000_000)

@@ -14,7 +14,7 @@ from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.compose.stack import read_stack
 from tests.unit.stacks.compose.generated_projects import FILES, VARIABLES, generate_env_files, generate_merges
 
-pytestmark = pytest.mark.part("cluster-api")
+pytestmark = pytest.mark.part("programs")
 SEEDS = range(int(os.environ.get("SWARM_COMPOSE_SEEDS", "3")))
 CASES = 300
 

@@ -23,6 +23,6 @@ def test_recorded_results_match():
     compare([json.loads(line) for line in RECORDED.read_text().splitlines()])
 
 
-@pytest.mark.part("cluster-api")
+@pytest.mark.part("programs")
 def test_live_results_match():
     compare(list(list_agreed(range(500, 1500))))

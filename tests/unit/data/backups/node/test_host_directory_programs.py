@@ -12,7 +12,7 @@ from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from tests.unit.data.backups.node.test_host_directories import Host
 from tests.unit.data.node.test_storage import KEPT
 
-pytestmark = [pytest.mark.host, pytest.mark.part("cluster-volumes")]
+pytestmark = [pytest.mark.host, pytest.mark.part("programs")]
 
 
 def describe(root):

@@ -135,7 +135,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     host_names: dict[str, str] = {}  # ``backup`` stores these, of the writers by ``SERVICE.SLOT``
     loads: bool = False  # ``verify`` then also has ``image`` and ``writer``
     absent_paths: tuple[str, ...] = ()  # the writer's secrets, configs and other mounts, which a load lacks
-    limits: Limits | None = None  # of a restricted stack's load
+    limits: Limits | None = None  # of a restricted stack's load or restore command
 
     def get_owner(self) -> BackupOwner:
         """Return what identifies the swarm's own backups, as far as the leader has sent it."""

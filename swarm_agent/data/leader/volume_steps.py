@@ -32,6 +32,7 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.objects.volumes import is_within
 from swarm_agent.core.rpc.messages import Up, VolumeReports, VolumeSteps
 from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store, rehearsal
+from swarm_agent.core.store.policies import find_policy
 from swarm_agent.data.backups.control import backups, dump_loads, outside_data, verification
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import read_secret
@@ -52,6 +53,14 @@ log = logging.getLogger(__name__)
 
 RENEWAL_S = 600.0  # how often a transfer that makes progress postpones its deadline
 LAYOUT_VARIABLES = ("PGDATA", "PG_MAJOR")
+# What the container of a restore or a load gets of its service. A test requires each field to be in one list.
+WRITER_FIELDS = ("command", "args", "dir", "user", "env", "mounts", "privileges", "capability_drop")
+WITHHELD_FIELDS = (
+    *("image", "labels", "secrets", "configs", "hostname", "hosts", "dns_config", "sysctls"),  # it is offline
+    *("init", "tty", "open_stdin", "stop_signal", "stop_grace_period", "healthcheck"),  # of the server
+    *("groups", "capability_add", "isolation", "ulimits", "oom_score_adj"),
+    "read_only",  # a load needs /tmp, and the container is discarded
+)
 MAX_DAMAGED = 10_000  # ids of damaged backups in a report
 
 
@@ -196,6 +205,9 @@ def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
             step = replace(
                 step, writer=_describe_writer(user, node, name, managed.find_host_path(store, name))
             )
+        resources = user.service.spec.task_template.resources
+        if resources and find_policy(store, user.service.spec.labels):  # its quota counts them
+            step = replace(step, limits=resources.limits)
         return replace(step, image=image, logins=logins.get(image, ()))
     return step
 
@@ -203,7 +215,7 @@ def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
 def _add_load(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
     """Add what a restore would get, and the paths that the scratch container lacks."""
     found, volume = managed.find_backup_writer(store, step.volume), store.volumes.get(step.volume)
-    step = dump_loads.add_limits(store, replace(_add_writer(store, step, node_id), loads=True))
+    step = dump_loads.limit_time(store, replace(_add_writer(store, step, node_id), loads=True))
     if found is None or volume is None or step.writer is None:
         return step
     files = contents.targets(defaults.container(found[0].service.spec.task_template))
@@ -231,9 +243,9 @@ def _describe_writer(user: VolumeUser, node: Node, name: str, path: str) -> Cont
         replace(m, volume_options=m.volume_options and VolumeOptions(subpath=m.volume_options.subpath))
         for m in (_mount_as_volume(mount, name, path) for mount in spec.mounts or ())
     )
-    spec = ContainerSpec(
-        command=spec.command, args=spec.args, dir=spec.dir, user=spec.user, env=env, mounts=mounts
-    )
+    privileges = spec.privileges and replace(spec.privileges, credential_spec=None)
+    spec = ContainerSpec(**{name: getattr(spec, name) for name in WRITER_FIELDS})
+    spec = replace(spec, env=env, mounts=mounts, privileges=privileges)
     try:
         return templates.expanded(spec, templates.context(sketch_task(user.service, user.slot), node))
     except TemplateError:

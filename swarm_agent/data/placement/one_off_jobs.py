@@ -24,9 +24,11 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.core.objects.gotemplate import TemplateBudget, TemplateError, expand
 from swarm_agent.core.objects.kept_volumes import complete_spec
-from swarm_agent.core.objects.labels import host_paths, secret_env
-from swarm_agent.core.objects.labels.options import PID, PREFIX, PRIVILEGED, SOCKET_LABEL
-from swarm_agent.core.objects.spec import defaults, project_files, specs, templates
+from swarm_agent.core.objects.labels import host_paths
+from swarm_agent.core.objects.labels.inheritance import AFFINITY, select_inherited
+from swarm_agent.core.objects.labels.label_types import LabelHeirs
+from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.spec import defaults, specs, templates
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import classify_mount
@@ -34,19 +36,7 @@ from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map, managed, task_data
 
 _ON_NODE = "node.id=="
-KEPT_LABELS = (
-    specs.STACK_LABEL,
-    specs.IMAGE_LABEL,
-    SOCKET_LABEL,
-    host_paths.CREATE,
-    host_paths.REQUIRE,
-    host_paths.BACKUP,
-    host_paths.DEVICES,
-    PRIVILEGED,
-    PID,
-    project_files.DATA_LABEL,
-)
-"""Other labels describe the service's own tasks, and proxies would route to a task that has them."""
+_DOCKER_LABELS = (specs.STACK_LABEL, specs.IMAGE_LABEL)
 
 
 class OneOffDraft(NamedTuple):
@@ -67,16 +57,14 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
     container = _expand(view, defaults.container(template), replace(slot, node_id=node_id))
     protected = (replace(m, read_only=True) if m.source in busy else m for m in container.mounts or ())
     container = _set_command(replace(container, mounts=tuple(protected) or None), command)
-    labels = {key: value for key, value in source.spec.labels.items() if key in KEPT_LABELS}
-    if variables := source.spec.labels.get(secret_env.LABEL):
-        kept = secret_env.remove_entries(variables, {line.partition("=")[0] for line in command.env})
-        labels |= {secret_env.LABEL: kept} if kept else {}
+    labels = _inherit_labels(source.spec, command)
     if (node_id or defaults.is_global(source.spec)) and labels.pop(host_paths.CREATE, ""):
         # The job would decide on a new directory from other nodes than the service does.
         labels = host_paths.add_paths(labels, host_paths.REQUIRE, options_of(source).created_paths)
     if not node_id:
         labels[f"{PREFIX}volume-affinity"] = "require"
-        labels[f"{PREFIX}placement.affinity"] = f"service==~{source.spec.name}"
+        rules = (labels.get(AFFINITY), f"service==~{source.spec.name}")
+        labels[AFFINITY] = ", ".join(filter(None, rules))
     spec = specs.ServiceSpec(
         name=f"{(source.spec.name or '')[:51]}-run-{id_[-7:]}",
         labels=labels,
@@ -89,6 +77,15 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
         for name in sorted(busy)
     ]
     return OneOffDraft(spec, bool(written - busy), warnings)
+
+
+def _inherit_labels(source: specs.ServiceSpec, command: CreateOneOff) -> dict[str, str]:
+    name, stack = source.name or "", source.labels.get(specs.STACK_LABEL, "")
+    variables = {line.partition("=")[0] for line in command.env}
+    labels = select_inherited(
+        source.labels, LabelHeirs.RUN, (name, name.removeprefix(f"{stack}_")), variables
+    )
+    return labels | {key: source.labels[key] for key in _DOCKER_LABELS if key in source.labels}
 
 
 def _complete_template(view: View, source: Service, slot: Task) -> specs.TaskTemplate:

@@ -75,3 +75,11 @@ def test_job_without_a_claim_follows_the_last_task_with_local_data(world, mounts
     if is_lost:
         world.lose("n2")
     assert get_node(derive(world, service)) == node
+
+
+def test_job_stays_apart_from_other_services_but_not_from_its_own(world):
+    service = world.declare("app", "", label("placement.affinity=service!=app,service!=vault,service==db"))
+    assert (
+        derive(world, service).spec.labels["swarm-agent.placement.affinity"]
+        == "service!=vault, service==~app"
+    )

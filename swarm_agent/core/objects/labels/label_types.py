@@ -41,6 +41,14 @@ class LabelSecrecy(enum.Enum):
     SECRET = enum.auto()  # viewers, plans and diffs get ``***``, which its parser must accept
 
 
+class LabelHeirs(enum.Flag):
+    """The jobs that get a label from their service. ``inheritance`` applies it."""
+
+    NOBODY = 0  # it describes the service's own tasks, traffic or volumes
+    RUN = enum.auto()  # a one-off command
+    STEP = enum.auto()  # a step of a Compose file's ``pre_start``
+
+
 class LabelRollback(enum.Enum):
     """What a rollback does with a label. ``core.control.rollback_protections`` applies it."""
 
@@ -52,12 +60,13 @@ class LabelRollback(enum.Enum):
 
 @dataclass(frozen=True)
 class ServiceLabel:
-    """Declares a service label. ``rule`` and ``secrecy`` have no default, so each label must state them."""
+    """Declares a service label. ``rule``, ``secrecy`` and ``heirs`` have no default on purpose."""
 
     field: str  # of ``Options``, or PART.FIELD for a record that several labels fill
     value: LabelValue
     rule: LabelRule | LabelRefusal
     secrecy: LabelSecrecy
+    heirs: LabelHeirs
     effect: str  # for docs/reference/labels.md
     is_new: bool = False  # the previous release lacks it, so it is refused until the upgrade is complete
     rollback: LabelRollback = LabelRollback.RETURNS

@@ -28,6 +28,7 @@ from swarm_agent.core.objects.labels.declarations import (
 )
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
 from swarm_agent.core.objects.labels.label_types import (
+    LabelHeirs,
     LabelRollback,
     LabelRule,
     LabelSecrecy,
@@ -75,6 +76,7 @@ SOCKET = ServiceLabel(
     one_of(*SOCKETS),
     LabelRule.LISTED,
     LabelSecrecy.PUBLIC,
+    LabelHeirs.RUN | LabelHeirs.STEP,
     "Chooses where a mount of [the Docker socket](../services.md#the-docker-socket) leads.",
     rollback=LabelRollback.WARNS,
 )

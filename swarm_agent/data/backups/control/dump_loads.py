@@ -39,14 +39,12 @@ def may_run(view: View, volume: ManagedVolume, node: Node) -> bool:
     return node_matches(defaults.constraints(found[0].service.spec.task_template), node)
 
 
-def add_limits(view: View, step: VolumeStep) -> VolumeStep:
-    """Give the load of a restricted stack its service's limits, which a one-off task also has."""
+def limit_time(view: View, step: VolumeStep) -> VolumeStep:
+    """Shorten the timeout of a restricted stack's load."""
     found = managed.find_backup_writer(view, step.volume)
     if found is None or step.backup is None or find_policy(view, found[0].service.spec.labels) is None:
         return step
-    resources = found[0].service.spec.task_template.resources
-    policy = replace(step.backup, timeout=min(step.backup.timeout, RESTRICTED_TIMEOUT))
-    return replace(step, backup=policy, limits=resources.limits if resources else None)
+    return replace(step, backup=replace(step.backup, timeout=min(step.backup.timeout, RESTRICTED_TIMEOUT)))
 
 
 def _get_image(user: VolumeUser) -> str:

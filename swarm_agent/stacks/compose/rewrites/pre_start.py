@@ -1,26 +1,53 @@
 """Turns the steps of ``pre_start`` into jobs that run in order, and that their service awaits.
 
-As under Compose, a step has its service's image, variables, mounts and networks, but not its entrypoint, user
-or working directory. ``services.py`` reads a step with ``per_replica: true``, and warns of all that remain.
+A step has its service's ``INHERITED`` fields, and the labels whose declarations name steps as their heirs.
+``services.py`` reads a step with ``per_replica: true``, and warns of all that remain.
 The service's time limit applies to each step. The service keeps it only if it is a job, or is awaited.
 """
 
 from __future__ import annotations
 
-import contextlib
 from functools import partial
 
-from swarm_agent.core.objects.labels import secret_env
+from swarm_agent.core.objects.labels.inheritance import select_inherited
+from swarm_agent.core.objects.labels.label_types import LabelHeirs
 from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec.specs import STEP_LABEL
 from swarm_agent.core.objects.volumes import TEMPLATED
 from swarm_agent.stacks.compose.names import StackNames
-from swarm_agent.stacks.compose.nodes import YamlNode
+from swarm_agent.stacks.compose.nodes import YamlNode, scalar_text
 from swarm_agent.stacks.compose.short_forms import Folder, long_service
 from swarm_agent.stacks.compose.sources import Reading
 
-_STEP_FIELDS = ("command", "environment", "image", "privileged", "user", "working_dir")
-_INHERITED = ("configs", "depends_on", "env_file", "image", "network_mode", "platform", "secrets", "volumes")
+# A test requires each field of a service to be in INHERITED or in OWN.
+_SETTINGS = (  # a step may replace these
+    *("cap_add", "cap_drop", "group_add", "read_only", "security_opt", "sysctls", "ulimits", "user"),
+    *("cpus", "mem_limit", "mem_swappiness", "memswap_limit", "oom_score_adj", "pids_limit", "shm_size"),
+    *("dns", "dns_opt", "dns_search", "extra_hosts", "image", "isolation", "logging", "tmpfs"),
+)
+INHERITED = (
+    *_SETTINGS,
+    *("configs", "depends_on", "env_file", "network_mode", "platform", "secrets", "volumes"),
+    *("build", "deploy", "environment", "networks"),  # in part: see ``_build_job``
+)
+OWN = (
+    *("command", "entrypoint", "init", "stdin_open", "tty", "working_dir"),  # of another program
+    *(
+        "healthcheck",
+        "pre_start",
+        "profiles",
+        "restart",
+        "scale",
+        "stop_grace_period",
+        "stop_signal",
+        "triggers",
+    ),
+    *("container_name", "hostname", "label_file", "labels", "links", "ports"),  # they attract traffic
+    *("devices", "pid", "privileged"),  # access to the host
+    *("mem_reservation", "volumes_from"),
+)
+_STEP_FIELDS = (*_SETTINGS, "command", "environment", "privileged", "working_dir")
+_LIMIT_FIELDS = {"cpus": "cpus", "memory": "mem_limit", "pids": "pids_limit"}
 _MAX_NAME = 63
 _LIMIT, _STEP_LIMIT = f"{PREFIX}job.timeout", f"{PREFIX}pre-start.timeout"
 
@@ -105,26 +132,42 @@ def _split_service(
     counts = (service.get("scale").value, service.get("deploy").get("replicas").value)
     for name, step in () if 0 in counts or "0" in counts else steps.items():
         reading.input.charge_copy(step.place, sum(len(one.mapping) + 1 for one in service.mapping.values()))
-        job = _build_job(waiting, long_service(step, Folder("", "", reading.input)))
+        job = _build_job(waiting, long_service(step, Folder("", "", reading.input)), (key, names.scoped(key)))
         jobs[name] = job.put(("deploy", "labels", STEP_LABEL), YamlNode(names.scoped(key), step.place))
         completed = YamlNode("service_completed_successfully", step.place)
         waiting = plain.put(("depends_on", name, "condition"), completed)
     return {key: waiting, **jobs}
 
 
-def _build_job(service: YamlNode, step: YamlNode) -> YamlNode:
-    at = partial(YamlNode, place=step.place)
-    fields = {key: node for key, node in service.mapping.items() if key in _INHERITED}
+def _build_job(service: YamlNode, step: YamlNode, names: tuple[str, str]) -> YamlNode:
+    at, deploy = partial(YamlNode, place=step.place), service.get("deploy")
+    fields = {key: node for key, node in service.mapping.items() if key in INHERITED}
     fields |= {key: node for key, node in step.mapping.items() if key in _STEP_FIELDS}
-    if "image" not in fields:  # services with the same image: share a build anyway
-        fields["build"] = service.get("build")
+    if "image" in fields:  # services with the same image: share a build anyway
+        fields.pop("build", None)
     fields["environment"] = at(service.get("environment").mapping | step.get("environment").mapping)
     fields["networks"] = at(dict.fromkeys(service.get("networks").mapping, at(None)))  # without the aliases
-    fields["deploy"] = at({"mode": at("replicated-job"), "placement": service.get("deploy").get("placement")})
-    if limit := service.get("deploy").get("labels").mapping.get(_LIMIT):
-        fields["deploy"] = fields["deploy"].put(("labels", _LIMIT), limit)
-    if variables := service.get("deploy").get("labels").mapping.get(secret_env.LABEL):
-        with contextlib.suppress(ValueError):  # the service is refused for it
-            if kept := secret_env.remove_entries(str(variables.value), step.get("environment").mapping):
-                fields["deploy"] = fields["deploy"].put(("labels", secret_env.LABEL), at(kept))
+    # The step's own limits win. Nothing is reserved, because the data's node may have no room.
+    limits = deploy.get("resources").get("limits").mapping
+    kept = {key: node for key, node in limits.items() if _LIMIT_FIELDS.get(key) not in step.mapping}
+    fields["deploy"] = at(
+        {
+            "mode": at("replicated-job"),
+            "placement": deploy.get("placement"),
+            "resources": at({"limits": at(kept)} if kept else None),
+            "labels": at(_inherit_labels(deploy.get("labels"), step, names)),
+        }
+    )
     return at({**fields, "restart": at("no")})
+
+
+def _inherit_labels(labels: YamlNode, step: YamlNode, names: tuple[str, str]) -> dict[str, YamlNode]:
+    nodes = labels.mapping
+    texts = {
+        key: scalar_text(one.value) for key, one in nodes.items() if isinstance(one.value, str | int | float)
+    }
+    try:
+        found = select_inherited(texts, LabelHeirs.STEP, names, step.get("environment").mapping)
+    except ValueError:  # the service is refused for it
+        return {}
+    return {key: nodes[key]._replace(value=value) for key, value in found.items()}

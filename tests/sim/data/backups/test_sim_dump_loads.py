@@ -8,11 +8,14 @@ from msgspec.structs import replace
 
 from swarm_agent.access.identities import redaction
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.spec.specs import ContainerSpec
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.data.backups.control import backup_results, dump_loads
 from swarm_agent.data.backups.control import health as backup_health
+from swarm_agent.data.backups.node.dumps.loader import format_restrictions
 from swarm_agent.data.kinds.verify import begin as begin_verification
+from swarm_agent.data.leader import volume_steps
 from swarm_agent.data.map import managed
 from tests.sim.data.backups.test_sim_backups import declare, record_steps
 from tests.sim.data.backups.test_sim_verification import get_health, set_hanging, verify
@@ -186,11 +189,18 @@ async def keep_the_limits_of_a_restricted_stack(world):
     await deploy(world, DATABASE, timeout="1000h")
     limits = {"Resources": {"Limits": {"MemoryBytes": 1 << 29}}}
     await world.cluster.update("db", lambda spec: spec["TaskTemplate"].update(limits))
+    hardened = {"CapabilityDrop": ["ALL"], "Privileges": {"NoNewPrivileges": True}}
+    await world.cluster.update("db", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(hardened))
     store = world.cluster.store
     step = VolumeStep(id="1", action="verify", volume="data", backup=managed.find_backup(store, "data"))
-    assert dump_loads.add_limits(store, step) == step
-    with patch.object(dump_loads, "find_policy", return_value=object()):
-        step = dump_loads.add_limits(store, step)
+    owner = store.volumes.get("data").owner
+    plain = volume_steps._add_load(store, step, owner)
+    assert (plain.limits, plain.backup) == (None, step.backup)
+    assert {"--cap-drop=ALL", "--security-opt=no-new-privileges"} <= set(format_restrictions(plain.writer))
+    restricted = {"find_policy": lambda *_: object()}
+    with patch.multiple(dump_loads, **restricted), patch.multiple(volume_steps, **restricted):
+        assert volume_steps._add_writer(store, step, owner).limits.memory_bytes == 1 << 29  # for a restore
+        step = volume_steps._add_load(store, step, owner)
     assert (step.limits.memory_bytes, step.backup.timeout) == (1 << 29, dump_loads.RESTRICTED_TIMEOUT)
 
 
@@ -211,3 +221,8 @@ def test_load(scenario, monkeypatch):
     if scenario is leave_files_alone_after_a_new_image:
         monkeypatch.setattr(backup_health, "FIRST_DELAY", 15 * SECOND)
     simulate(scenario)
+
+
+def test_each_setting_of_a_container_reaches_a_restore_or_is_withheld():
+    declared = (*volume_steps.WRITER_FIELDS, *volume_steps.WITHHELD_FIELDS)
+    assert sorted(declared) == sorted(ContainerSpec.__struct_fields__)

@@ -29,6 +29,11 @@ def test_incomplete_declaration_is_rejected(part):
         dataclasses.replace(OPTIONS["drain"], **{part: None})
 
 
+def test_declaration_must_name_its_heirs():
+    with pytest.raises(TypeError, match="heirs"):
+        ServiceLabel(**{name: value for name, value in vars(OPTIONS["drain"]).items() if name != "heirs"})
+
+
 def test_plans_hide_the_labels_that_are_declared_as_secret():
     assert set(hidden_values.SECRET_LABELS) == SECRET_LABELS
     # A label whose name varies would need a pattern there.

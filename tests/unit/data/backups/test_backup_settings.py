@@ -466,9 +466,9 @@ def test_second_server_is_refused_when_its_image_is_known(world):
 def test_load_of_a_restricted_stack_has_a_time_limit(world):
     world.declare("db", "a", TARGET | SHOP)
     step = VolumeStep(id="", action="verify", volume="a", backup=replace(POLICY, timeout=9 * HOUR))
-    assert dump_loads.add_limits(world.store, step) == step
+    assert dump_loads.limit_time(world.store, step) == step
     world.write(StackPolicy(id="shop", spec=PolicySpec()))
-    assert dump_loads.add_limits(world.store, step).backup.timeout == 6 * HOUR
+    assert dump_loads.limit_time(world.store, step).backup.timeout == 6 * HOUR
 
 
 @pytest.mark.parametrize(
@@ -506,7 +506,7 @@ def test_database_must_stop_before_its_successor_starts(world, labels, more, ord
 
 def test_load_without_a_service_has_no_limits_or_constraints(world):
     step, volume = VolumeStep(id="", action="verify", volume="a", backup=POLICY), world.record("a", "n1")
-    assert dump_loads.add_limits(world.store, step) == step
+    assert dump_loads.limit_time(world.store, step) == step
     assert dump_loads.may_run(world.store, volume, world.node("n2"))
     assert dump_loads.plan_automatic(world.store, volume, BackupHealth()) is None
     assert not managed.is_dumped(world.store, "a")

@@ -1,10 +1,13 @@
 """Relative devices, steps of pre_start, and capitals in a project's name."""
 
 import json
+import re
+from pathlib import Path
 
 import pytest
 
 from swarm_agent.stacks.compose.relative.paths import list_paths
+from swarm_agent.stacks.compose.rewrites.pre_start import INHERITED, OWN
 from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.compose.stack import read_stack
 from swarm_agent.stacks.compose.validation import check_project
@@ -70,7 +73,7 @@ def test_steps_become_jobs_that_run_in_order():
         (one.image, one.command, one.args, one.env, one.user, one.mounts[0].source)
         for one in (first.task_template.container_spec, second.task_template.container_spec)
     ] == [
-        ("web:1", None, ("migrate", "--all"), ("A=a", "B=step"), None, "shop_media"),
+        ("web:1", None, ("migrate", "--all"), ("A=a", "B=step"), "9", "shop_media"),
         ("seed:1", None, None, ("A=a", "B=b"), "1", "shop_media"),
     ]
     assert (first.endpoint_spec.ports, first.task_template.networks[0].aliases) == (None, ("web-pre-start",))
@@ -115,3 +118,29 @@ def test_step_that_a_job_cannot_replace_gets_a_warning(more):
 def test_step_gets_a_warning_about_an_anonymous_volume():
     (warning,) = read(WEB | {"volumes": ["/data"], "pre_start": [MIGRATE]}).warnings
     assert "do not share the anonymous volume at /data" in warning.text
+
+
+def test_each_field_of_a_service_is_inherited_or_not():
+    reference = (Path(__file__).parents[4] / "docs/reference/compose.md").read_text()
+    fields = re.findall(r"\w+", reference.split("## services.NAME\n\n")[1].partition("\n")[0])
+    assert sorted((*INHERITED, *OWN)) == fields
+
+
+def test_step_keeps_the_protections_of_its_service():
+    labels = {"swarm-agent-socket": "discovery", "swarm-agent.logs": "engine", "traefik.enable": True}
+    labels["swarm-agent.placement.affinity"] = "service!=web, service!=vault, service==db"
+    resources = {"limits": {"memory": "1g", "pids": 9}, "reservations": {"memory": "1g"}}
+    web = {"image": "web:1", "volumes": ["/var/run/docker.sock:/var/run/docker.sock"], "user": "9"}
+    web |= {"read_only": True, "cap_drop": ["ALL"], "security_opt": ["no-new-privileges"]}
+    steps = [MIGRATE, MIGRATE | {"user": "root", "cap_add": ["CHOWN"], "read_only": False, "mem_limit": "2g"}]
+    project = read(web | {"deploy": {"labels": labels, "resources": resources}, "pre_start": steps})
+    _, first, second = project.spec.services
+    assert [
+        (one.user, one.read_only, one.capability_add, one.capability_drop, one.privileges.no_new_privileges)
+        for one in (first.task_template.container_spec, second.task_template.container_spec)
+    ] == [("9", True, None, ("ALL",), True), ("root", False, ("CAP_CHOWN",), ("ALL",), True)]
+    assert [
+        (one.limits.memory_bytes >> 30, one.limits.pids, one.reservations)
+        for one in (first.task_template.resources, second.task_template.resources)
+    ] == [(1, 9, None), (2, 9, None)]
+    assert [first.labels.get(name) for name in labels] == ["discovery", "engine", None, "service!=vault"]

@@ -14,6 +14,7 @@ from pathlib import Path
 from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Limits
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.system.waiting import defer_cancellation
 from swarm_agent.data.backups.methods import recipes
@@ -27,6 +28,7 @@ from swarm_agent.data.node.storage import VolumeStorage
 
 RESTORE_MOUNT = "/volume"
 OPTIONS_TIMEOUT_S = 30.0
+_FILE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETGID", "SETUID")
 
 
 def format_bind(source: Path, target: str) -> str:
@@ -34,6 +36,26 @@ def format_bind(source: Path, target: str) -> str:
     fields = ("type=bind", f"source={source}", f"target={target}")
     quoted = ('"' + one.replace('"', '""') + '"' if set(one) & set(',"\r\n') else one for one in fields)
     return "--mount=" + ",".join(quoted)
+
+
+def format_limits(limits: Limits) -> list[str]:
+    """Return options of ``docker run``."""
+    memory, cpus = limits.memory_bytes, limits.nano_cpus and f"{limits.nano_cpus / 1e9:.9f}"
+    values = {"memory": memory, "memory-swap": memory, "pids-limit": limits.pids, "cpus": cpus}
+    return [f"--{name}={value}" for name, value in values.items() if value]
+
+
+def format_restrictions(spec: ContainerSpec) -> list[str]:
+    """Return options of ``docker run``. The capabilities that restore the owners of files stay."""
+    return [
+        *(
+            ["--security-opt=no-new-privileges"]
+            if spec.privileges and spec.privileges.no_new_privileges
+            else ()
+        ),
+        *(f"--cap-drop={name}" for name in spec.capability_drop or ()),
+        *(f"--cap-add={name}" for name in _FILE_CAPABILITIES if spec.capability_drop),
+    ]
 
 
 def _is_dump(snapshot: ResticSnapshot) -> bool:
@@ -151,4 +173,6 @@ class DumpLoader:
         ]
 
     async def _run(self, what: str, argv: Sequence[str], stdin: int, stdout: int) -> None:
-        await run_docker(self._storage.engine, what, "run", *argv, stdin=stdin, stdout=stdout)
+        limits = format_limits(self._step.limits or Limits())
+        limits += format_restrictions(self._step.writer or ContainerSpec())
+        await run_docker(self._storage.engine, what, "run", *limits, *argv, stdin=stdin, stdout=stdout)

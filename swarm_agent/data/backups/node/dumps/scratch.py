@@ -25,7 +25,7 @@ from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.spec.specs import Limits, Mount
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Limits, Mount, Privileges
 from swarm_agent.core.objects.stored.volume_records import DumpLoad
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.objects.volume_steps import VolumeStep
@@ -33,7 +33,13 @@ from swarm_agent.core.system.waiting import defer_cancellation, supervise
 from swarm_agent.data.backups.methods import queries
 from swarm_agent.data.backups.methods.queries import ServerOptions
 from swarm_agent.data.backups.node.dumps.docker_cli import DockerFailed, remove_container, run_docker
-from swarm_agent.data.backups.node.dumps.loader import RESTORE_MOUNT, DumpLoader, format_bind
+from swarm_agent.data.backups.node.dumps.loader import (
+    RESTORE_MOUNT,
+    DumpLoader,
+    format_bind,
+    format_limits,
+    format_restrictions,
+)
 from swarm_agent.data.backups.node.live import databases
 from swarm_agent.data.backups.node.postgres.placement import find_databases
 from swarm_agent.data.backups.repository.restic import ResticRepository, ResticSnapshot
@@ -49,13 +55,7 @@ log = logging.getLogger(__name__)
 CONTAINER = "swarm-agent-load"
 PROGRESS_S = 10.0
 MAX_PIDS = 1024
-_RESTRICTIONS = (
-    *("--cpu-shares=2", "--oom-score-adj=1000", "--security-opt=no-new-privileges"),
-    *(
-        "--cap-drop=ALL",
-        *(f"--cap-add={one}" for one in ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")),
-    ),
-)
+_HARDENED = ContainerSpec(capability_drop=("ALL",), privileges=Privileges(no_new_privileges=True))
 _ENGINE_FAILED, _KILLED = 125, (129, 130, 137, 143)  # exit codes; that of a killed ``docker`` is negative
 _NO_MEMORY = re.compile(r"\bKilled\b|signal 9|out of memory|cannot allocate memory", re.IGNORECASE)
 _NO_RESOURCE = re.compile(
@@ -222,8 +222,13 @@ class _ScratchLoader(DumpLoader):
     def _list_limits(self) -> list[str]:
         own = self._step.limits or Limits()
         pids = own.pids if own.pids and 0 < own.pids < MAX_PIDS else MAX_PIDS
-        limits = [f"--memory={self._memory}", f"--memory-swap={self._memory}", f"--pids-limit={pids}"]
-        return [*limits, *([f"--cpus={own.nano_cpus / 1e9:.9f}"] if own.nano_cpus else ()), *_RESTRICTIONS]
+        limits = Limits(nano_cpus=own.nano_cpus, memory_bytes=self._memory, pids=pids)
+        return [
+            *format_limits(limits),
+            *format_restrictions(_HARDENED),
+            "--cpu-shares=2",
+            "--oom-score-adj=1000",
+        ]
 
     async def _query(self, snapshot: ResticSnapshot, scratch: Path, image: str) -> str:
         """Start the server on the restored data, and return what it has read."""

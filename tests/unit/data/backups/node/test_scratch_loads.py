@@ -88,6 +88,7 @@ def test_containers_have_limits_and_only_scratch_mounts(node):
             argv
         )
         assert all(f"source={node.folder}/_load/" in word for word in argv if word.startswith("--mount"))
+        assert {"--cap-drop=ALL", "--security-opt=no-new-privileges"} <= set(argv)
         assert "hunter2" not in argv
 
 

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -272,9 +272,9 @@ class Lab:
 
     def containers(self, service: str) -> dict[int, list[str]]:
         """By host, the ids of the service's containers that its engine runs; hosts without any are left out."""
-        label = f"label=com.docker.swarm.service.name={service}"
+        filters = quote(json.dumps({"label": [f"com.docker.swarm.service.name={service}"]}))
         found = {
-            n: host.docker("ps", "-q", "--no-trunc", "--filter", label).split()
+            n: [one["Id"] for one in host.ask_engine(f"/containers/json?filters={filters}")]
             for n, host in self.hosts.items()
         }
         return {n: sorted(ids) for n, ids in found.items() if ids}
@@ -346,6 +346,7 @@ def swarm_lab(
     pool_size: str = "",
     module: str = SwarmHost.module,
     wireguard: bool = True,
+    prepare: Callable[[SwarmHost], object] = lambda _host: None,
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
@@ -353,7 +354,7 @@ def swarm_lab(
     measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts;
     if it names a directory, that engine also replaces release 28.
     Without ``agents``, hosts run only an engine, ready for Docker's swarm mode. ``wireguard``: hosts run
-    wireguard-go if the kernel needs it, as after the playbook.
+    wireguard-go if the kernel needs it, as after the playbook. ``prepare`` configures each host before its start.
     """
     if engines is None:
         engines = {} if measured or "SWARM_TEST_ENGINE" in os.environ else MIXED_ENGINES
@@ -390,6 +391,7 @@ def swarm_lab(
             router.run("ip", "link", "set", f"h{number}", "master", "lan")
 
         def start(host: SwarmHost) -> None:
+            prepare(host)
             if agents:
                 host.start_netd()
             if wireguard:

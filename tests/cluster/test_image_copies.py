@@ -23,12 +23,11 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-se
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
-    with swarm_lab(tmp_path_factory.mktemp("copies")) as found:
-        for host in found.hosts.values():
-            host.stop_engine()
-            host.containerd_store = host.number == 2
-            host.engine_options = {"insecure-registries": [f"{found[1].address}:5000"]}
-            host.start_engine()
+    def prepare(host):
+        host.containerd_store = host.number == 2
+        host.engine_options = {"insecure-registries": ["10.92.0.1:5000"]}
+
+    with swarm_lab(tmp_path_factory.mktemp("copies"), prepare=prepare) as found:
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address, "--dispatcher-heartbeat=20s")
         for number in (2, 3):
             join(found, number, "worker")

@@ -83,12 +83,12 @@ def wait_for_holders(lab, image, count):
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
-    engines = {2: "28", 3: "26", WORKER: "28"}
-    with swarm_lab(tmp_path_factory.mktemp("stored"), (*MANAGERS, WORKER), engines=engines) as found:
+    def prepare(host):
+        host.containerd_store = host.number in (2, WORKER) or None
+
+    folder, engines = tmp_path_factory.mktemp("stored"), {2: "28", 3: "26", WORKER: "28"}
+    with swarm_lab(folder, (*MANAGERS, WORKER), engines=engines, prepare=prepare) as found:
         for host in (found[2], found[WORKER]):
-            host.stop_engine()
-            host.containerd_store = True
-            host.start_engine()
             assert "io.containerd.snapshotter" in host.docker("info")
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address, "--dispatcher-heartbeat=20s")
         for number in MANAGERS[1:]:

@@ -56,10 +56,10 @@ sys.stdin.read()
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with swarm_lab(tmp_path_factory.mktemp("storms"), measured=True) as found:
-        for host in found.hosts.values():  # the storm's clients share the cores with the managers
-            host.kill_agent()
-            host.start_agent(more='timing = "wan"\n')
+    def prepare(host: SwarmHost) -> None:
+        host.settings = 'timing = "wan"\n'  # the storm's clients share the cores with the managers
+
+    with swarm_lab(tmp_path_factory.mktemp("storms"), measured=True, prepare=prepare) as found:
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
         token = found[1].swarm("swarm", "join-token", "-q", "manager").strip()
         for number in (2, 3):

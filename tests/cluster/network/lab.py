@@ -391,18 +391,25 @@ class Host:
     def in_netns(self, netns: str) -> list[str]:
         return [*self.space.enter, "ip", "netns", "exec", netns]
 
+    def ask_engine(self, path: str) -> Any:
+        status, answer = self.api("GET", path)
+        assert status == 200, f"GET {path} on engine {self.number}: {status} {answer}"
+        return answer
+
+    def find_pid(self, container: str) -> str:
+        return str(self.ask_engine(f"/containers/{container}/json")["State"]["Pid"])
+
     def in_container(self, container: str) -> list[str]:
-        pid = self.docker("inspect", "-f", "{{.State.Pid}}", container).strip()
-        return ["nsenter", "-t", pid, "-n"]
+        return ["nsenter", "-t", self.find_pid(container), "-n"]
 
     def resolve(self, container: str, name: str) -> list[str]:
         """Addresses as a program in the container finds them: the C library, its resolv.conf, the engine's resolver."""
-        pid = self.docker("inspect", "-f", "{{.State.Pid}}", container).strip()
+        pid = self.find_pid(container)
         return run("nsenter", "-t", pid, "-n", "-m", "-r", "/task", "resolve", name, check=False).split()
 
     def resolv_conf(self, container: str) -> str:
         """What a program in the container reads in ``/etc/resolv.conf``."""
-        pid = self.docker("inspect", "-f", "{{.State.Pid}}", container).strip()
+        pid = self.find_pid(container)
         return self.space.run("cat", f"/proc/{pid}/root/etc/resolv.conf")
 
     def netns(self) -> list[str]:
@@ -411,8 +418,8 @@ class Host:
     def close(self) -> None:
         self.kill_daemon()
         with contextlib.suppress(Exception):
-            for container in self.docker("ps", "-aq").split():
-                self.docker("rm", "-f", container, check=False)
+            if containers := self.docker("ps", "-aq").split():
+                self.docker("rm", "-f", *containers, check=False)
         self.kill_netd()
         self.kill_wireguard()
         with contextlib.suppress(subprocess.TimeoutExpired):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import os
@@ -175,27 +176,34 @@ def test_the_tests_of_the_kernel_can_be_loaded_and_leave_nothing(tmp_path: Path)
         host.close()
 
 
-@pytest.mark.parametrize("acts", [1, 2, 3, 5, 8, 13, 16, 21, 26, 34, 42, 48, 55])
-def test_a_daemon_killed_anywhere_leaves_what_the_next_one_completes(tmp_path: Path, acts: int) -> None:
+@pytest.fixture(scope="module")
+def completed(tmp_path_factory: pytest.TempPathFactory) -> tuple[NetworkView, dict[str, str]]:
+    """A view, and what a daemon that is not killed makes of it."""
     rng = random.Random(5)
-    killed, whole = Host(1, tmp_path / "killed"), Host(1, tmp_path / "whole")
     wanted = next(
         one for one in (view(rng) for _ in range(50)) if len(one.overlays) == 2 and len(one.peers) == 3
     )
-    try:
-        for one in (killed, whole):
-            one.space.run("ip", "addr", "add", "10.92.0.1/32", "dev", "lo")
+    with contextlib.closing(Host(1, tmp_path_factory.mktemp("whole") / "host")) as whole:
+        whole.space.run("ip", "addr", "add", "10.92.0.1/32", "dev", "lo")
+        whole.start_daemon()
+        whole.call("apply", wanted)
+        return wanted, everything(whole)
+
+
+@pytest.mark.parametrize("acts", [1, 2, 3, 5, 8, 13, 16, 21, 26, 34, 42, 48, 55])
+def test_a_daemon_killed_anywhere_leaves_what_the_next_one_completes(
+    tmp_path: Path, completed: tuple[NetworkView, dict[str, str]], acts: int
+) -> None:
+    wanted, expected = completed
+    with contextlib.closing(Host(1, tmp_path / "killed")) as killed:
+        killed.space.run("ip", "addr", "add", "10.92.0.1/32", "dev", "lo")
         killed.start_daemon(cut=acts)
         with pytest.raises(AssertionError, match="the daemon of host 1 ended"):
             killed.call("apply", wanted)
         killed.kill_daemon()
-        for one in (killed, whole):
-            one.start_daemon()
-            one.call("apply", wanted)
-        assert everything(killed) == everything(whole)
-    finally:
-        killed.close()
-        whole.close()
+        killed.start_daemon()
+        killed.call("apply", wanted)
+        assert everything(killed) == expected
 
 
 def test_a_bridge_keeps_its_mtu_when_its_last_port_leaves(host: Host) -> None:

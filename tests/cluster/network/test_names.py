@@ -56,8 +56,13 @@ def upstream(cluster: Cluster) -> Iterator[None]:
         listener.close()
 
 
-@pytest.mark.parametrize("stated", STATED)
-@pytest.mark.parametrize("form", RESOLV_CONFS)
+# The user's options compete only with the host's ``ndots`` and search list.
+CASES = [
+    (form, stated) for form in RESOLV_CONFS for stated in STATED if "ndots" in form or stated == "nothing"
+]
+
+
+@pytest.mark.parametrize(("form", "stated"), [*CASES, ("stub", "ndots:2"), ("empty", "ndots:15 and more")])
 def test_every_name_is_found_whatever_the_hosts_file_and_the_user_say(
     cluster: Cluster, upstream: None, form: str, stated: str
 ) -> None:

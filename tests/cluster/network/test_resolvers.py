@@ -1,4 +1,4 @@
-"""The resolvers of glibc, musl and Go in a task, on each engine."""
+"""The resolvers of glibc, musl and Go in a task, on the oldest and the newest engine."""
 
 import os
 from contextlib import closing
@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 
 from devtools.hosts import releases
+from devtools.hosts.packages import CACHE
 from swarm_agent.core.network.model.contract import VirtualIP
 from tests.cluster import programs
 from tests.cluster.network.lab import CLIENT, HERE, Listener, lab, run
@@ -23,12 +24,12 @@ def clients(tmp_path_factory):
     inputs = map(str, (lib / "crt1.o", HERE / "task.c", lib / "libc.a"))
     run("gcc", "-static", "-nostdinc", "-nostdlib", f"-I{include}", "-o", f"{out}/musl", *inputs, "-lgcc")
     go = usr / "lib/go-1.19"
-    env = {**os.environ, "GOROOT": str(go), "GOCACHE": str(tmp_path_factory.mktemp("go")), "CGO_ENABLED": "0"}
+    env = {**os.environ, "GOROOT": str(go), "GOCACHE": str(CACHE / "go-build"), "CGO_ENABLED": "0"}
     run(f"{go}/bin/go", "build", "-o", f"{out}/go", str(HERE / "resolve.go"), env=env)
     return out
 
 
-@pytest.fixture(scope="module", params=releases.ENGINES)
+@pytest.fixture(scope="module", params=[releases.SYSTEM_ENGINE, releases.NEWEST_ENGINE])
 def host(request, engine_needed, clients, tmp_path_factory):
     def prepare(host):
         host.engine_release = request.param

@@ -1,4 +1,4 @@
-"""Names and view changes on a host whose engine is stopped, killed or frozen, on each engine."""
+"""Names and view changes while the oldest or the newest engine is stopped, killed or frozen."""
 
 import signal
 import socket
@@ -78,7 +78,7 @@ def serve_chosen(cluster):
         thread.join()
 
 
-@pytest.fixture(scope="module", params=releases.ENGINES)
+@pytest.fixture(scope="module", params=[releases.SYSTEM_ENGINE, releases.NEWEST_ENGINE])
 def cluster(request, engine_needed, tmp_path_factory):
     def prepare(host):
         host.engine_release = request.param

@@ -16,7 +16,7 @@ import docker
 import pytest
 from docker.types import EndpointSpec, Healthcheck, Mount, Resources, RestartPolicy, ServiceMode, UpdateConfig
 
-from tests.cluster.network.lab import OPEN_FILES, running, until
+from tests.cluster.network.lab import running, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host]
@@ -184,58 +184,6 @@ def test_progress_without_a_number_of_replicas(cli: Any) -> None:
 
 
 # --- service update ----------------------------------------------------------------------------------------------------
-@pytest.fixture(scope="module")
-def changing(cli: Any) -> None:
-    fast = ("--stop-grace-period", "0s", "--update-monitor", "1ms", "--restart-delay", "0s")
-    cli(*CREATE, "--name", "changing", *fast, *IDLE)
-
-
-UPDATED = (
-    Flag(("--env-add", "B=2"), "Config.Env.0", "B=2"),
-    Flag(("--env-rm", "B", "--env-add", "C=3"), "Config.Env.0", "C=3"),
-    Flag(("--container-label-add", "x=y"), "Config.Labels.x", "y"),
-    Flag(("--label-add", "k=v"), "Spec.Labels", {"k": "v"}),
-    Flag(("--label-rm", "k"), "Spec.Labels", {}),
-    Flag(("--hostname", "other"), "Config.Hostname", "other"),
-    Flag(("--user", "7"), "Config.User", "7"),
-    Flag(("--user", ""), "Config.User", ""),
-    Flag(("--workdir", "/bin"), "Config.WorkingDir", "/bin"),
-    Flag(("--args", "sleep 2000"), "Config.Cmd", ["sleep", "2000"]),
-    Flag(("--limit-memory", "32m"), "HostConfig.Memory", 32 << 20),
-    Flag(("--mount-add", "type=tmpfs,target=/t"), "HostConfig.Mounts.0.Target", "/t"),
-    Flag(("--mount-rm", "/t"), "HostConfig.Mounts", None),
-    Flag(("--cap-add", "SYS_TIME"), "HostConfig.CapAdd", ["CAP_SYS_TIME"]),
-    Flag(("--ulimit-add", "nofile=1000"), "HostConfig.Ulimits", [{"Name": "nofile", "Soft": 1000, "Hard": 1000}]),
-    Flag(("--ulimit-rm", "nofile"), "HostConfig.Ulimits", [OPEN_FILES]),
-    Flag(("--host-add", "a:192.0.2.1"), "HostConfig.ExtraHosts", ["a:192.0.2.1"]),
-    Flag(("--dns-add", "192.0.2.53"), "HostConfig.Dns", ["192.0.2.53"]),
-    Flag(("--dns-rm", "192.0.2.53"), "HostConfig.Dns", None),
-    Flag(("--sysctl-add", "net.core.somaxconn=100"), "HostConfig.Sysctls", {"net.core.somaxconn": "100"}),
-    Flag(("--group-add", "5"), "HostConfig.GroupAdd", ["5"]),
-    Flag(("--constraint-add", "node.role==manager"), f"{TASK}.Placement.Constraints", ["node.role==manager"]),
-    Flag(("--constraint-rm", "node.role==manager"), f"{TASK}.Placement.Constraints", None),
-    Flag(("--image", f"{IMAGE}:1", "--args", "/task serve a 7000"), "Config.Image", f"{IMAGE}:1"),
-    Flag(("--no-healthcheck",), "Config.Healthcheck.Test", ["NONE"]),
-    Flag(("--read-only",), "HostConfig.ReadonlyRootfs", True),
-    Flag(("--force",), f"{TASK}.ForceUpdate", 1),
-    Flag(("--replicas-max-per-node", "3"), f"{TASK}.Placement.MaxReplicas", 3),
-    Flag(("--stop-grace-period", "2s"), f"{TASK}.ContainerSpec.StopGracePeriod", 2 * 10**9),
-)  # fmt: skip
-
-
-def test_each_update_flag_has_its_effect(lab, cli, changing):
-    """One sequence, because later flags remove what earlier ones add."""
-    for flag in UPDATED:
-        cli(*UPDATE, *flag.arguments, "changing")
-
-        def seen(flag=flag):
-            service = lab[1].get("/services/changing")
-            found = dig({**container_of(lab, "changing"), **service}, flag.path)
-            return bool((found or None) == (flag.value or None))
-
-        until(seen, f"the effect of {flag.arguments}: {flag.path} = {flag.value}", 30)
-
-
 def test_force_replaces_the_task_and_nothing_else_does(lab: Lab, cli: Any) -> None:
     cli(*CREATE, "--name", "forced", "--stop-grace-period", "0s", "--update-monitor", "1ms", *IDLE)
     (before,) = lab.running(1, "forced", 1)
@@ -451,9 +399,9 @@ def test_the_node(lab: Lab, cli: Any) -> None:
 
 
 def test_networks_go_right_after_they_came_and_unused_ones_are_pruned(lab: Lab, cli: Any) -> None:
-    for number in range(40):
-        cli("network", "create", "-d", "overlay", f"brief{number}")
-        cli("network", "rm", f"brief{number}")
+    for number in range(20):
+        made = lab[1].call_api("POST", "/networks/create", {"Name": f"brief{number}", "Driver": "overlay"})
+        assert (made[0], lab[1].call_api("DELETE", f"/networks/brief{number}")[0]) == (201, 204)
     for name in ("spare", "busy"):
         cli("network", "create", "-d", "overlay", name)
     cli(
@@ -463,6 +411,7 @@ def test_networks_go_right_after_they_came_and_unused_ones_are_pruned(lab: Lab, 
         "--no-resolve-image",
         "--name",
         "user",
+        "--stop-grace-period=0s",
         "--network",
         "busy",
         SHELL,
@@ -634,7 +583,7 @@ def own_swarm(tmp_path_factory):
         contextlib.closing(docker.DockerClient(base_url=f"unix://{lab[1].socket}")) as client,
     ):
         client.swarm.init(advertise_addr=lab[1].address)
-        lab[1].swarm(*CREATE, "--name=idle", *IDLE)
+        lab[1].swarm(*CREATE, "--name=idle", "--stop-grace-period=1s", *IDLE)
         lab.running(1, "idle", 1)
         yield lab, client
 

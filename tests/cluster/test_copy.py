@@ -27,7 +27,7 @@ def lab(tmp_path_factory):
 
 def create(lab, name, *options):
     lab[1].swarm(
-        *("service", "create", "-d", "--no-resolve-image", "--stop-grace-period=1s", f"--name={name}"),
+        *("service", "create", "-d", "--no-resolve-image", "--stop-grace-period=0s", f"--name={name}"),
         *(f"--mount=src={name},dst=/data", f"--constraint=node.id=={lab.node_id(2)}", *options),
         *(SHELL, "/bin/sleep", "1000"),
     )

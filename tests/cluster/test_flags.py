@@ -18,7 +18,7 @@ from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import TaskTemplate
 from swarm_agent.core.objects.stored.records import Revision, Task
 from tests.cluster.flags import CONTAINER, POLICY, Flag, Seen
-from tests.cluster.network.lab import until
+from tests.cluster.network.lab import OPEN_FILES, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 from tests.lib.container_cases import ACCEPTED, REFUSED, Fields
 
@@ -163,12 +163,15 @@ def test_taken_away_again(lab: Lab) -> None:
         lab, "undone",
         "--config-rm=fconf", "--secret-rm=fkey", "--constraint-rm=node.role==manager", "--container-label-rm=cl",
         "--env-rm=FA", "--group-rm=1234", "--host-rm=other:192.0.2.9", "--label-rm=sl", "--sysctl-rm=net.core.somaxconn", "--ulimit-rm=core",
+        "--user=",
     )  # fmt: skip
     assert "No such file" in after.run("cat /etc/fconf 2>&1 || true")
     assert "No such file" in after.run("cat /run/secrets/k 2>&1 || true")
     assert after.template["Placement"].get("Constraints", []) == []
     assert "cl" not in after.config["Labels"]
     assert after.run("echo $FA") == ""
+    assert after.config["User"] == ""
+    assert after.engine["Ulimits"] == [OPEN_FILES]
     assert "1234" not in after.run("busybox id -G").split()
     assert "192.0.2.9" not in after.run("cat /etc/hosts")
     assert after.spec["Labels"] == {}

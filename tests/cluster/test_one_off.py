@@ -16,27 +16,36 @@ from tests.cluster.swarm_lab import SHELL, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-api")]
 
+HOSTS = {"near": 1, "db": 2}  # by service
+on_both_hosts = pytest.mark.parametrize("service", HOSTS, ids=["local", "remote"])
 
-@pytest.fixture(scope="module", params=[(1,), (1, 2)], ids=["local", "remote"])
-def lab(request, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("lab")
-    with swarm_lab(folder, request.param) as made:
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with swarm_lab(tmp_path_factory.mktemp("lab"), (1, 2)) as made:
         host = made[1]
         host.swarm("swarm", "init", "--advertise-addr", host.address)
         token = host.swarm("swarm", "join-token", "-q", "worker").strip()
-        for number in request.param[1:]:
-            made[number].swarm("swarm", "join", "--token", token, f"{host.address}:2377")
-        (folder / "key").write_text("hush\n")
-        host.swarm("secret", "create", "key", str(folder / "key"))
+        made[2].swarm("swarm", "join", "--token", token, f"{host.address}:2377")
+        host.swarm("secret", "create", "key", "-", input="hush\n")
         host.swarm("network", "create", "-d", "overlay", "back")
-        host.swarm(
-            *("service", "create", "-d", "--no-resolve-image", "--stop-grace-period=0s", "--name=db"),
-            *("--network=back", "--secret=key", "--env=A=1", "--mount=src=data,dst=/data"),
-            *("--publish=mode=host,published=8080,target=80", "--entrypoint=busybox env ENTRY=kept"),
-            f"--constraint=node.id=={made.node_id(request.param[-1])}",
-            *(SHELL, "sh", "-c", "echo stored > /data/file; exec sleep 1000"),
-        )
-        made.running(1, "db", 1)
+        for port, (name, number) in enumerate(HOSTS.items(), 8080):
+            host.swarm(
+                *(
+                    "service",
+                    "create",
+                    "-d",
+                    "--no-resolve-image",
+                    "--stop-grace-period=0s",
+                    f"--name={name}",
+                ),
+                *("--network=back", "--secret=key", "--env=A=1", f"--mount=src={name},dst=/data"),
+                *(f"--publish=mode=host,published={port},target=80", "--entrypoint=busybox env ENTRY=kept"),
+                f"--constraint=node.id=={made.node_id(number)}",
+                *(SHELL, "sh", "-c", "echo stored > /data/file; exec sleep 1000"),
+            )
+        for name in HOSTS:
+            made.running(1, name, 1)
         yield made
 
 
@@ -73,11 +82,12 @@ def test_command_has_the_services_environment(lab):
     wait_for_removal(lab)
 
 
-def test_pipes_are_binary_safe(lab):
+@on_both_hosts
+def test_pipes_are_binary_safe(lab, service):
     data = b"\x10\x11" + random.Random(1).randbytes(8_000_000)  # begins with Docker's detach keys
-    code, output, errors = run(lab, "db", "--", "cat", data=data)
+    code, output, errors = run(lab, service, "--", "cat", data=data)
     assert (code, len(output), output == data) == (0, len(data), True), errors
-    assert run(lab, "db", "--", "echo", "unread", data=data)[:2] == (0, b"unread\n")
+    assert run(lab, service, "--", "echo", "unread", data=data)[:2] == (0, b"unread\n")
 
 
 def test_missing_program_fails(lab):
@@ -86,13 +96,14 @@ def test_missing_program_fails(lab):
     assert b"not found" in errors
 
 
-def test_terminal_has_its_size(lab):
+@on_both_hosts
+def test_terminal_has_its_size(lab, service):
     ours, theirs = pty.openpty()
     termios.tcsetwinsize(theirs, (31, 97))
     script = "echo ready; read line; echo got $line $(busybox stty size); exit 3"
     with (
         open(ours, "r+b", 0) as terminal,
-        start(lab, "db", "--", "sh", "-c", script, stream=theirs) as process,
+        start(lab, service, "--", "sh", "-c", script, stream=theirs) as process,
     ):
         os.close(theirs)
         assert terminal.readline() == b"ready\r\n"
@@ -106,13 +117,14 @@ def test_terminated_client_removes_its_task(lab):
         assert process.stdout.readline() == b"ready\n"
         process.terminate()
         assert process.wait(60) == 128 + signal.SIGTERM
-    assert len(lab[1].get("/services")) == 1
+    assert len(lab[1].get("/services")) == len(HOSTS)
     wait_for_removal(lab)
 
 
-def test_interrupted_output_is_no_success(lab):
-    host = lab[max(lab.hosts)]
-    with start(lab, "db", "--", "busybox", "head", "-c", "90000000", "/dev/zero") as process:
+@on_both_hosts
+def test_interrupted_output_is_no_success(lab, service):
+    host = lab[HOSTS[service]]
+    with start(lab, service, "--", "busybox", "head", "-c", "90000000", "/dev/zero") as process:
         assert process.stdout.read(1)
         host.kill_agent()
         host.start_agent()

@@ -17,20 +17,18 @@ pytestmark = [pytest.mark.engine, pytest.mark.host]
 SERVER = "busybox hostname >/name; exec busybox httpd -f -h / -p $0"
 
 
-@pytest.fixture(scope="module", params=[(1,), (1, 2)], ids=["manager", "worker"])
-def lab(request, tmp_path_factory):
-    """Tasks run on the last host."""
-    with swarm_lab(tmp_path_factory.mktemp("lab"), request.param) as made:
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with swarm_lab(tmp_path_factory.mktemp("lab"), (1, 2)) as made:
         made[1].swarm("swarm", "init", "--advertise-addr", made[1].address)
-        for number in request.param[1:]:
-            token = made[1].swarm("swarm", "join-token", "-q", "worker").strip()
-            made[number].swarm("swarm", "join", "--token", token, f"{made[1].address}:2377")
-            made[1].swarm("node", "update", "--availability=drain", made.node_id(1))
+        token = made[1].swarm("swarm", "join-token", "-q", "worker").strip()
+        made[2].swarm("swarm", "join", "--token", token, f"{made[1].address}:2377")
         made[1].ctl("exec", "--allow")
         yield made
 
 
-def create(lab, name, address, *options):
+def create(lab, name, role, address, *options):
+    options = (f"--constraint=node.role=={role}", *options)
     common = ("-d", "--no-resolve-image", f"--name={name}", "--stop-grace-period=0s")
     lab[1].swarm("service", "create", *common, *options, SHELL, "sh", "-c", SERVER, address)
     return lab.running(1, name, 1)[0]
@@ -55,9 +53,11 @@ def read_name(port):
         return reader.read().decode().partition("\r\n\r\n")[2].strip()
 
 
-@pytest.mark.parametrize(("name", "address"), [("loopback", "127.0.0.1:80"), ("any", "80")])
-def test_unpublished_port_is_reached_also_after_an_update(lab, name, address):
-    create(lab, name, address, "--hostname=first")
+@pytest.mark.parametrize(
+    ("name", "role", "address"), [("loopback", "worker", "127.0.0.1:80"), ("any", "manager", "80")]
+)
+def test_unpublished_port_is_reached_also_after_an_update(lab, name, role, address):
+    create(lab, name, role, address, "--hostname=first")
     with forward(lab, name, 80) as (port, _):
         until(lambda: read_name(port) == "first", "the first task")
         lab[1].swarm("service", "update", "-d", "--hostname=second", name)
@@ -65,14 +65,15 @@ def test_unpublished_port_is_reached_also_after_an_update(lab, name, address):
     assert f"forwarded port 80 of task {name}.1" in lab[1].ctl("audit")
 
 
+@pytest.mark.parametrize("role", ["manager", "worker"])
 @pytest.mark.parametrize(
     ("name", "options", "cause"),
     [("closed", (), "does not listen on TCP port 9323"), ("host", ("--network=host",), "the host's network")],
 )
-def test_ports_of_the_host_are_not_reached(lab, name, options, cause):
+def test_ports_of_the_host_are_not_reached(lab, role, name, options, cause):
     """The lab's agents serve their metrics on this port."""
-    create(lab, name, "8099", *options)
-    with forward(lab, name, 9323) as (port, process):
+    create(lab, f"{name}-{role}", role, "8099", *options)
+    with forward(lab, f"{name}-{role}", 9323) as (port, process):
         with pytest.raises(ConnectionResetError):
             read_name(port)
         assert cause in process.stderr.readline()

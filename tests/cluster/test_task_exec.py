@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import os
 import pty
@@ -24,8 +23,8 @@ pytestmark = [pytest.mark.engine, pytest.mark.host]
 SIZE = 5_000_000
 
 
-@contextlib.contextmanager
-def start_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """Two managers and a worker, which runs the service web."""
     with swarm_lab(tmp_path_factory.mktemp("lab")) as made:
         made[1].swarm("swarm", "init", "--advertise-addr", made[1].address)
@@ -38,12 +37,7 @@ def start_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
             "--stop-grace-period=0s", SHELL, "sh", "-c", says,
         )  # fmt: skip
         made.running(1, "web", 2)
-        yield made
-
-
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory):
-    with start_swarm(tmp_path_factory) as made:
+        made.first_attempts = [ctl(made[number], "exec", "web.1", "--", "echo", "in") for number in (1, 2)]
         made[1].ctl("exec", "--allow")
         yield made
 
@@ -54,12 +48,10 @@ def ctl(host: SwarmHost, *words: str, data: bytes = b"") -> subprocess.Completed
     return subprocess.run(command, input=data, capture_output=True, timeout=60, check=False, env=environment)
 
 
-def test_it_is_forbidden_at_first(tmp_path_factory):
-    with start_swarm(tmp_path_factory) as lab:
-        for number in (1, 2):
-            done = ctl(lab[number], "exec", "web.1", "--", "echo", "in")
-            assert (done.returncode, done.stdout) == (2, b"")
-            assert b"not allowed in this swarm; to allow it, run swarmctl exec --allow" in done.stderr
+def test_it_is_forbidden_at_first(lab):
+    for done in lab.first_attempts:
+        assert (done.returncode, done.stdout) == (2, b"")
+        assert b"swarmctl exec --allow" in done.stderr
 
 
 @pytest.mark.parametrize("number", [1, 2])

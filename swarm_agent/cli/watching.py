@@ -13,7 +13,14 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from swarm_agent.cli.client import EXIT_TIMED_OUT, NEEDS_LEADER, AgentUnavailable, ConnectionLost, Failed
+from swarm_agent.cli.client import (
+    EXIT_TIMED_OUT,
+    NEEDS_LEADER,
+    AgentUnavailable,
+    CommandClient,
+    ConnectionLost,
+    Failed,
+)
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, draw, is_terminal, plain, wrap
 
 
@@ -146,6 +153,13 @@ def poll(read: Callable[[], _T], timeout: float, on_loss: Callable[[Failed], Non
         finally:
             NEEDS_LEADER.reset(token)
         time.sleep(EVERY_S)
+
+
+class WaitingClient(CommandClient):
+    """For the sequences of the client library that outlast an outage of the agent."""
+
+    def poll(self, read: Callable[[], _T], timeout_s: float) -> _T:
+        return poll(read, timeout_s)
 
 
 def watch(

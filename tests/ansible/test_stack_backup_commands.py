@@ -6,14 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent import cli
-from swarm_agent.cli.client import Failed
-from swarm_agent.cli.stacks import backups
+from swarm_agent.cli.client import CommandClient
 from swarm_agent.cli.stacks.changes import print_backups
-from swarm_agent.cli.volumes import backups as volume_backups
-from swarm_agent.cli.volumes import operations, replacement, restarts
+from swarm_agent.cli.volumes.operations import ShownOperations
+from swarm_agent.shared.client import polling
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.fake_engine import Program
-from tests.lib.sim_host import ApiError
 from tests.sim.data.backups.test_sim_stack_backups import EXPORTS, FILES, Site, service
 
 SERVICES = {"web": service("files:/u", "cache:/c", f"{EXPORTS}:/e")}
@@ -34,14 +32,8 @@ def site(swarm, tmp_path):  # noqa: F811
 
 @pytest.fixture
 def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
-    def call(_socket, method, path, body=None):
-        route, _, query = path.partition("?")
-        try:
-            return swarm.sim.run(swarm.cluster.api(method, route, body, query))
-        except ApiError as error:
-            failure = Failed(str(error))
-            failure.status = error.status
-            raise failure from error
+    def exchange(_client, method, target, data, _headers):
+        return swarm.exchange(method, target, data, {})
 
     def run(*words, command="stack", name="shop"):
         code = 0
@@ -52,10 +44,9 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
         run.stdout, stderr = capsys.readouterr()
         return code, run.stdout + stderr
 
-    for module in (backups, volume_backups, operations, replacement):
-        monkeypatch.setattr(module, "call", call)
-    monkeypatch.setattr(operations, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
-    monkeypatch.setattr(restarts, "wait_for_services", lambda *_: None)
+    monkeypatch.setattr(CommandClient, "exchange", exchange)
+    monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
+    monkeypatch.setattr(ShownOperations, "wait_for_services", lambda *_: set())
     return run
 
 

@@ -8,8 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils import _leases, _switchover, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _leases, _switchover
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL
 from tests.ansible.test_outcomes import Swarm, call_without_thread
@@ -71,7 +72,7 @@ def site(monkeypatch, capsys, tmp_path):
         sim.run(start(sim.cluster))
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         clock = SimpleNamespace(sleep=found.sleep, monotonic=lambda: sim.run(read_clock()), time=time.time)
-        for module in (_switchover, _volumes):
+        for module in (_switchover, polling):
             monkeypatch.setattr(module, "time", clock)
         yield found
         found.volumes.check()

@@ -7,8 +7,9 @@ import re
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _change
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 
 from swarm_agent.core.objects.stored.volume_records import DumpLoad
 from tests.ansible.test_outcomes import Swarm, call_without_thread
@@ -32,7 +33,7 @@ def swarm(monkeypatch, capsys, tmp_path):
         found = Swarm(sim, functools.partial(run_module, capsys, str(tmp_path / "unused")))
         found.world = sim.run(create_world(sim.cluster))
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
-        monkeypatch.setattr(_volumes, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep))
+        monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep))
         yield found
 
 
@@ -89,7 +90,7 @@ def test_stack_is_gathered_once(monkeypatch, capsys, tmp_path):
             Swarm(sim, functools.partial(run_module, capsys, str(tmp_path / "unused"))),
         )
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: swarm.exchange(*request))
-        for module in (_volumes, _change):
+        for module in (polling, _change):
             monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=swarm.sleep))
         services = {"db": service("/d"), "cache": service("/c")}
         project = {"services": services, "x-swarm-defaults": "recommended", **SPREAD}

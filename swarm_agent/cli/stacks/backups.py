@@ -6,34 +6,22 @@ import argparse
 import sys
 from collections.abc import Iterable
 from typing import Any
-from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.client import CommandClient, Failed, add_command, call
 from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
-from swarm_agent.cli.volumes import backups, operations, replacement, restarts
+from swarm_agent.cli.volumes import replacement
+from swarm_agent.cli.volumes.backups import back_up_volume, print_restored
+from swarm_agent.cli.volumes.operations import ShownOperations
 from swarm_agent.core.objects.json_types import Json
-
-_VOLUMES = "/swarm-agent/volumes"
-
-
-def _list_stores(path: str, stack: str) -> list[Json]:
-    stores: list[Json] = call(path, "GET", to_stack_path(stack)).get("Backups", [])
-    if not any(store["Method"] for store in stores):
-        _warn_of_uncovered(stores)
-        raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
-    return stores
-
-
-def _list_covered(stores: Iterable[Json]) -> list[str]:
-    return list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
+from swarm_agent.shared.client import backups, volumes
+from swarm_agent.shared.client.requests import ApiError
 
 
 def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
-    uncovered = [store for store in stores if store["Problem"]]
-    for store in uncovered:
-        text = f"{store['Kind']} {store['Name']} has no backup, because {store['Problem']}"
+    uncovered = backups.describe_uncovered(stores)
+    for text in uncovered.values():
         print(f"warning: {text}", file=sys.stderr)
-    return [store["Name"] for store in uncovered]
+    return list(uncovered)
 
 
 def _describe_undumped(path: str, stack: str, stores: list[Json]) -> dict[str, str]:
@@ -56,28 +44,20 @@ def _is_down(service: Json) -> bool:
     return service.get("Reason") == "crash_loop" or not (service["Running"] or service.get("Outdated"))
 
 
-def _put_databases_first(path: str, names: list[str]) -> list[str]:
-    """A later backup of the files has the uploads that the database's rows refer to."""
-    volumes = call(path, "GET", _VOLUMES) if len(names) > 1 else ()
-    databases = {one["Name"] for one in volumes if (one.get("Backup") or {}).get("Database")}
-    return sorted(names, key=lambda name: name not in databases)
-
-
 def back_up(path: str, arguments: argparse.Namespace) -> None:
     """Back up one volume after another. A failure does not keep the others from being stored."""
-    stores = _list_stores(path, arguments.stack)
-    names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
+    client = CommandClient(path)
+    stores = backups.fetch_stores(client, arguments.stack)
+    uncovered, names = _warn_of_uncovered(stores), backups.list_covered(arguments.stack, stores)
     undumped = _describe_undumped(path, arguments.stack, stores)
     done: set[str] = set()
-    errors = []
-    for name in (name for name in _put_databases_first(path, names) if name not in done):
-        one = argparse.Namespace(
-            volume=name, dry_run=arguments.dry_run, detach=False, new_repository=False, accept_size=False
-        )
-        try:
-            done.update(backups.back_up_volume(path, one))
-        except Failed as error:
-            errors.append(str(error) if name in str(error) else f"{name}: {error}")
+    options = {"dry_run": arguments.dry_run, "detach": False, "new_repository": False, "accept_size": False}
+    failed = volumes.apply_each(
+        backups.put_databases_first(names, client.get(volumes.PATH) if names[1:] else ()),
+        lambda name: done.update(back_up_volume(path, argparse.Namespace(volume=name, **options))),
+        done,
+    )
+    errors = [str(error) if name in str(error) else f"{name}: {error}" for name, error in failed.items()]
     for name in (name for name in undumped if name in done):
         print(undumped[name], file=sys.stderr)
     if uncovered and not arguments.partial:
@@ -91,8 +71,12 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
     stack, scope = arguments.stack, "lost" if arguments.lost else "all" if arguments.all else "auto"
-    _list_stores(path, stack)  # refuses a stack without backups
-    selection = replacement.fetch_selection(path, stack, scope)
+    operations = ShownOperations(path, is_dry_run=False)
+    stores = backups.fetch_stores(operations.client, stack)
+    if not any(store["Method"] for store in stores):
+        _warn_of_uncovered(stores)
+    backups.list_covered(stack, stores)  # refuses a stack without backups
+    selection = backups.fetch_selection(operations.client, stack, scope)
     _print_selection(arguments, selection)
     arguments = argparse.Namespace(**{**vars(arguments), "lost": selection["OnlyLost"]})
     names, uncovered = selection["Volumes"], [one["Name"] for one in selection["Uncovered"]]
@@ -113,7 +97,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         print(f"warning: not restored: {text}", file=sys.stderr)
     _print_plans(arguments, selection, plans)
     if not arguments.dry_run:
-        restored = _finish_restores(path, arguments, *_start_restores(path, arguments, plans))
+        restored = _finish_restores(operations, arguments, *_start_restores(operations, arguments, plans))
         print(f"stack {stack}: restored {', '.join(restored)}")
 
 
@@ -196,7 +180,7 @@ def _plan_restores(
 
 
 def _start_restores(
-    path: str, arguments: argparse.Namespace, plans: dict[str, Json]
+    operations: ShownOperations, arguments: argparse.Namespace, plans: dict[str, Json]
 ) -> tuple[dict[str, Json], list[str]]:
     """Ask for consent, and return the operation of each group and the errors.
 
@@ -209,16 +193,13 @@ def _start_restores(
     if arguments.lost:
         body["OnlyLost"] = True  # refuses data that has returned since the plan
     if len(plans) > 1 and not arguments.partial:
-        joint = call(path, "POST", to_stack_path(arguments.stack, "restore"), {**body, "Volumes": wanted})
-        return {one["Volumes"][0]: one for one in joint}, []
-    started, errors = {}, []
-    for name, backup in wanted.items():
-        try:
-            target = f"{_VOLUMES}/{quote(name, safe='')}/restore"
-            started[name] = call(path, "POST", target, {**body, "Backup": backup})
-        except Failed as error:
-            errors.append(f"{name}: {error}")
-    return started, errors
+        return backups.start_joint_restore(operations.client, arguments.stack, wanted, body), []
+    started: dict[str, Json] = {}
+
+    def start(name: str) -> None:
+        started[name] = operations.start(name, "restore", {**body, "Backup": wanted[name]})
+
+    return started, [f"{name}: {error}" for name, error in volumes.apply_each(wanted, start).items()]
 
 
 def _explain_abandoned(arguments: argparse.Namespace, cause: str) -> str:
@@ -227,30 +208,39 @@ def _explain_abandoned(arguments: argparse.Namespace, cause: str) -> str:
 
 
 def _finish_restores(
-    path: str, arguments: argparse.Namespace, started: dict[str, Json], errors: list[str]
+    operations: ShownOperations, arguments: argparse.Namespace, started: dict[str, Json], errors: list[str]
 ) -> list[str]:
     is_joint = len({one["ID"] for one in started.values()}) < len(started)
     restored: dict[str, Json] = {}
     for name, operation in started.items():
         try:
-            finished = operations.finish_operation(path, name, "restore", operation)
-        except operations.OperationFailed as error:
+            finished = operations.finish(name, "restore", operation)
+        except volumes.OperationFailed as error:
             if is_joint and error.result.get("Outcome") == "abandoned":
                 raise Failed(_explain_abandoned(arguments, error.result["Error"])) from None
             errors.append(str(error))
-        except Failed as error:
+        except ApiError as error:
             errors.append(str(error))
         else:
-            backups.print_restored(finished, name)
+            print_restored(finished, name)
             restored |= {member: finished.volumes[member] for member in finished.results}
     if errors:
         others = f"\nThese volumes were restored: {', '.join(restored)}." if restored else ""
         raise Failed("\n".join(errors) + others)
-    sys.stdout.flush()
-    claims = [claim for volume in restored.values() for claim in volume["Claims"]]
-    restarts.wait_for_services(path, {"Claims": claims})
-    restarts.warn_of_others(lambda: call(path, "GET", to_stack_path(arguments.stack)), {"Claims": claims})
+    _warn_of_others(operations, arguments.stack, operations.wait_for_services(restored.values(), "restore"))
     return list(restored)
+
+
+def _warn_of_others(operations: ShownOperations, stack: str, awaited: set[str]) -> None:
+    """Name the stack's other services that are down, such as one whose health check needs the database."""
+    try:
+        services = operations.client.get(to_stack_path(stack))["Services"]
+    except ApiError as error:
+        operations.warn(f"cannot check whether the other services run: {error}")
+        return
+    for service in services:
+        if service["Name"] not in awaited and not volumes.is_running(service):
+            operations.warn(operations.describe_absence(service, "restore"))
 
 
 def register(verbs: Any) -> None:

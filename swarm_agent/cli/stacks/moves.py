@@ -10,16 +10,16 @@ from typing import Any
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S
-from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
+from swarm_agent.cli.stacks.paths import add_stack_argument
 from swarm_agent.cli.terminal import plain
-from swarm_agent.cli.volumes import operations
+from swarm_agent.cli.volumes.operations import ShownOperations
 
 
 def move(path: str, arguments: argparse.Namespace) -> None:
     """Move the volumes of a stack and their tasks to one node. The tasks stop once, for all volumes."""
     stack, node = _read_arguments(path, arguments)
-    body = {"Node": node, "DryRun": arguments.dry_run}
-    started = call(path, "POST", to_stack_path(stack, "move"), body, STACK_PATIENCE_S)
+    operations = ShownOperations(path, is_dry_run=arguments.dry_run, patience_s=STACK_PATIENCE_S)
+    started = operations.start(stack, "move", {"Node": node}, "stacks")
     for text in started["Left"]:
         print(plain(f"note: {text}"), file=sys.stderr)
     volumes = started["Volumes"]
@@ -30,7 +30,7 @@ def move(path: str, arguments: argparse.Namespace) -> None:
         state = "is running" if not started["Changed"] else "would start" if arguments.dry_run else "started"
         print(f"{', '.join(volumes)}: move to {started['Node']} {state}")
     else:
-        operations.finish_operation(path, volumes[0], "move", started)
+        operations.finish(volumes[0], "move", started)
         print("the previous copies are kept: see swarmctl volume ls")
 
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import argparse
 import sys
-import time
-from typing import Any
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.shared_options import add_force
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.terminal import confirm, plain
-from swarm_agent.cli.watching import TIMEOUT_S, poll
-from swarm_agent.core.objects.json_types import Json
-from swarm_agent.shared.client.volume_removal import VolumeRemoval, VolumeRemovalError
+from swarm_agent.cli.watching import TIMEOUT_S, WaitingClient
+from swarm_agent.shared.client.volume_removal import VolumeRemoval
 
 
 def add_options(command: argparse.ArgumentParser) -> None:
@@ -42,19 +39,11 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
         _remove_stack(path, arguments)
         return
 
-    def send(method: str, target: str, body: Json | None = None) -> Any:
-        if method == "GET":
-            return poll(lambda: call(path, method, target), arguments.timeout)
-        return call(path, method, target, body)
-
-    removal = VolumeRemoval(send, Failed, arguments.stack, time.monotonic, time.sleep)
-    try:
-        _confirm(removal, arguments)
-        _remove_stack(path, arguments)
-        for name in removal.delete(arguments.timeout):
-            print(plain(f"volume {name} deleted"), flush=True)
-    except VolumeRemovalError as err:
-        raise Failed(str(err)) from err
+    removal = VolumeRemoval(WaitingClient(path), arguments.stack, arguments.timeout)
+    _confirm(removal, arguments)
+    _remove_stack(path, arguments)
+    for name in removal.delete():
+        print(plain(f"volume {name} deleted"), flush=True)
     if note := removal.describe_backups():
         print(plain(f"note: {note}"), file=sys.stderr)
 

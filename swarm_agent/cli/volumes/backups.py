@@ -14,9 +14,11 @@ from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
 from swarm_agent.cli.volumes import replacement
-from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
+from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.units import format_bytes, format_shrinking
+from swarm_agent.shared.client.backups import describe_damage, describe_failed_load
+from swarm_agent.shared.client.volumes import FinishedOperation
 
 _NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk", "Empty": "empty"}
 _LOAD_NOTES = {"loaded": "loaded", "failed": "load-failed", "skipped": "load-skipped"}
@@ -86,15 +88,6 @@ def _print_load(load: Json) -> None:
         print(f"warning: no dump was loaded: {load['Detail']}", file=sys.stderr)
 
 
-def _warn_of_load(name: str, health: Json) -> None:
-    if failed := health.get("FailedLoad"):
-        print(
-            f"warning: {name}: retention is suspended, because backup {failed['Backup']} does not load: "
-            f"{failed['Detail']}; swarmctl doctor shows how to resume it",
-            file=sys.stderr,
-        )
-
-
 def _warn_of_shrinking(volume: dict[str, Any]) -> None:
     backup = volume.get("LastBackup") or {}
     if backup.get("ShrunkFrom"):
@@ -107,12 +100,8 @@ def _warn_of_shrinking(volume: dict[str, Any]) -> None:
 
 
 def warn_of_damage(volume: dict[str, Any]) -> None:
-    health = volume.get("BackupHealth") or {}
-    if health.get("Damage"):
-        print(f"warning: {volume['Name']}: {health['Damage']}", file=sys.stderr)
-    if ids := ", ".join(health.get("DamagedBackups", ())):
-        print(f"warning: {volume['Name']}: these backups lack data: {ids}", file=sys.stderr)
-    _warn_of_load(volume["Name"], health)
+    for text in describe_damage(volume):
+        print(f"warning: {text}", file=sys.stderr)
 
 
 def _describe_deleted(results: dict[str, Any]) -> Iterator[str]:
@@ -165,7 +154,8 @@ def _list_notes(backup: Json) -> Iterator[str]:
 def _warn_of_health(name: str, health: Json) -> None:
     if health.get("Damage"):
         print(f"warning: {health['Damage']}", file=sys.stderr)
-    _warn_of_load(name, health)
+    for text in describe_failed_load(name, health):
+        print(f"warning: {text}", file=sys.stderr)
     if (load := health.get("Load")) and load["State"] == "skipped":
         print(f"warning: {name}: the last load of a dump was skipped: {load['Detail']}", file=sys.stderr)
 

@@ -13,7 +13,12 @@ from swarm_agent.cli.backups import print_status
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes import backup_files, backups, groups, replacement
-from swarm_agent.cli.volumes.operations import add_operation_arguments, add_operation_options, run_operation
+from swarm_agent.cli.volumes.operations import (
+    add_operation_arguments,
+    add_operation_options,
+    check_all,
+    run_operation,
+)
 from swarm_agent.core.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
@@ -142,8 +147,7 @@ def fail_over(path: str, arguments: argparse.Namespace) -> None:
 def prune(path: str, arguments: argparse.Namespace) -> None:
     body = {"Node": arguments.node, "Force": arguments.force}
     names = groups.list_pruned(path, arguments)
-    for name in names if names[1:] else ():  # a refusal must come before the first deletion
-        call(path, "POST", f"{_TARGET}/{quote(name, safe='')}/prune", {**body, "DryRun": True})
+    check_all(path, names, "prune", body)
     for name in names:
         finished = run_operation(
             path, argparse.Namespace(**vars(arguments) | {"volume": name}), "prune", body
@@ -154,8 +158,7 @@ def prune(path: str, arguments: argparse.Namespace) -> None:
 
 def remove(path: str, arguments: argparse.Namespace) -> None:
     body, names = {"Force": arguments.force, "From": arguments.source}, list(dict.fromkeys(arguments.volumes))
-    for name in names if names[1:] else ():  # a refusal must come before the first deletion
-        call(path, "POST", f"{_TARGET}/{quote(name, safe='')}/remove", {**body, "DryRun": True})
+    check_all(path, names, "remove", body)
     for name in names:
         run_operation(path, argparse.Namespace(**vars(arguments), volume=name), "remove", body)
 

@@ -7,26 +7,19 @@ import sys
 import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
-from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import CommandClient, Failed
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client.backups import plan_restore
 from swarm_agent.shared.durations import duration_text
 
 _DAY_S = 24 * 3600
 
 
-def fetch_selection(path: str, stack: str, scope: str) -> Json:
-    """Return which of a stack's places with data a restore takes. Raises Failed."""
-    query = urlencode({"stack": stack, "scope": scope})
-    return dict(call(path, "GET", f"/swarm-agent/restore-selection?{query}"))
-
-
 def fetch_plan(path: str, name: str, body: Json, *, only_lost: bool = False) -> Json:
     """Return the plan for a volume and those that are restored with it. Raises Failed."""
-    target = f"/swarm-agent/volumes/{quote(name, safe='')}/restore-plan"
-    plan: Json = call(path, "POST", target, {**body, "OnlyLost": only_lost})
+    plan = plan_restore(CommandClient(path), name, {**body, "OnlyLost": only_lost})
     if plan["Refusal"]:
         raise Failed(format_remark(plan["Refusal"]))
     return plan

@@ -11,9 +11,9 @@ import pytest
 
 from swarm_agent.cli import client, doctor
 from swarm_agent.cli.stacks import changes, moves
-from swarm_agent.cli.volumes import operations
 from swarm_agent.core.objects.kept_volumes import AFFINITY
 from swarm_agent.diagnostics.findings import what_if
+from swarm_agent.shared.client import polling
 from swarm_agent.shared.client.project_files import read_mounts
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.sim_cluster import simulation
@@ -139,7 +139,7 @@ def move(shop, monkeypatch, capsys):
 
     monkeypatch.setattr(client.CommandClient, "call", call)
     monkeypatch.setattr(moves, "find_stack", lambda: "shop")
-    monkeypatch.setattr(operations, "time", SimpleNamespace(sleep=shop.sleep))
+    monkeypatch.setattr(polling, "time", SimpleNamespace(sleep=shop.sleep, monotonic=lambda: 0))
     return run
 
 

@@ -134,7 +134,7 @@ def test_database_that_cannot_be_dumped_is_named(monkeypatch, capsys, reason, ru
         "Backups": [{"Volume": "data", "Method": "a dump of PostgreSQL", "Problem": "", "Services": ["db"]}],
         "Services": [{"Name": "db", "Reason": reason, "Running": running, "Outdated": outdated}],
     }
-    monkeypatch.setattr(stack_backups, "call", lambda *_: stack)
-    monkeypatch.setattr(volume_backups, "back_up_volume", lambda *_: ["data"])
+    monkeypatch.setattr("swarm_agent.cli.client.CommandClient.call", lambda *_, **__: stack)
+    monkeypatch.setattr(stack_backups, "back_up_volume", lambda *_: ["data"])
     stack_backups.back_up("", Namespace(stack="shop", dry_run=False, partial=False))
     assert capsys.readouterr().err.partition(",")[0] == start

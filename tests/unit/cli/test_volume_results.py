@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.cli.volumes import operations as client
 from swarm_agent.core.objects.stored.volume_records import (
     KeptCopy,
     ManagedVolume,
@@ -16,6 +15,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.engine import operations
 from swarm_agent.data.kinds import table
+from swarm_agent.shared.client.volumes import PATH, VolumeOperations
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
 from tests.unit.data.backups.api.test_state_backup_commands import fail
@@ -70,7 +70,7 @@ def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, count, line):
 
 
 def test_backup_names_omitted_data_and_needs_no_request_after_its_end(tmp_path, capsys, monkeypatch):
-    follow = client._follow
+    follow = VolumeOperations.follow
 
     async def scenario(home):
         def follow_and_lose_the_agent(*arguments):
@@ -78,7 +78,7 @@ def test_backup_names_omitted_data_and_needs_no_request_after_its_end(tmp_path, 
             Path(home.path).unlink()
             return finished
 
-        monkeypatch.setattr(client, "_follow", follow_and_lose_the_agent)
+        monkeypatch.setattr(VolumeOperations, "follow", follow_and_lose_the_agent)
         await prepare(home, "data")
         async with end_operation(home, lambda volume: store_backup(volume, omitted=("/data/db",))):
             output = await swarmctl(home, capsys, "volume", "backup", "shop_data")
@@ -177,26 +177,26 @@ def test_drained_node_is_not_empty_while_its_volume_moves(tmp_path, capsys):
 
 
 def test_backup_on_request_follows_an_automatic_backup(tmp_path, capsys, monkeypatch):
-    follow, followed = client._follow, []
+    follow, followed = VolumeOperations.follow, []
 
     async def scenario(home):
         def finish():
             volume = store_backup(home.backend.store.volumes.get("shop_data"))
             home.backend.put(operations.store_result(volume, volume.operation, home.backend.now()))
 
-        def finish_and_follow(path, id_):
+        def finish_and_follow(own, id_):
             followed.append(id_)
             loop.call_soon_threadsafe(finish)
-            return follow(path, id_)
+            return follow(own, id_)
 
         loop = asyncio.get_running_loop()
-        monkeypatch.setattr(client, "_follow", finish_and_follow)
+        monkeypatch.setattr(VolumeOperations, "follow", finish_and_follow)
         await prepare(home, "data")
         await swarmctl(home, capsys, "volume", "backup", "--detach", "shop_data")
         volume = home.backend.store.volumes.get("shop_data")
         home.backend.put(operations.update(volume, replace(volume.operation, automatic=True)))
 
-        _, refusal = await home.ask("POST", f"{client._TARGET}/shop_data/backup", {})
+        _, refusal = await home.ask("POST", f"{PATH}/shop_data/backup", {})
         assert refusal["cause"] == "backup_running"
         assert "backup complete" in await swarmctl(home, capsys, "volume", "backup", "shop_data")
         assert len(set(followed)) == 2

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
-from ansible_collections.swarm.cluster.plugins.module_utils._volumes import build_path
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import build_path
 
 Json = dict[str, Any]
 MAX_TARGETS = 10  # that are tried for each volume
@@ -86,7 +86,7 @@ class MoveAdvisor:
         for target in sorted(self._targets, key=lambda one: one["ID"] not in standbys)[:MAX_TARGETS]:
             body = {"Node": target["ID"], "From": self._node["ID"], "DryRun": True}
             try:
-                planned = self._client.call("POST", f"{build_path(name)}/move", body=body)
+                planned = self._client.call("POST", build_path("volumes", name, "move"), body=body)
             except ApiError as error:
                 errors.append(str(error).rpartition("desc = ")[2])
                 continue

@@ -14,6 +14,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import AVAILABILITY_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.polling import POLL_S
 from ansible_collections.swarm.cluster.plugins.module_utils._volumes import Json
 
 ABANDONED_S = 60  # a run that is still active takes its drained host down sooner
@@ -48,7 +49,7 @@ class StandbySwitcher:
         return [volume["Name"] for volume in self._list_owned(volumes)]
 
     def _list_volumes(self) -> list[Json]:
-        return [volume for volume in self._volumes.client.get(_volumes.PATH) if volume.get("Switchover")]
+        return [volume for volume in self._volumes.list_all() if volume.get("Switchover")]
 
     def _list_owned(self, volumes: list[Json]) -> list[Json]:
         return [volume for volume in volumes if volume["OwnerID"] == self._node_id]
@@ -68,7 +69,7 @@ class StandbySwitcher:
             for node_id, since in drained_since.items():
                 if now > since + min(ABANDONED_S, timeout_s / 2):
                     self._activate(node_id)
-            time.sleep(_volumes.POLL_S)
+            time.sleep(POLL_S)
 
     def _list_drained(self, volumes: list[Json]) -> list[str]:
         """Return the awaited standbys that are up, but that another run has drained."""

@@ -1,69 +1,58 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: start an operation on a volume, and wait for its result."""
+"""PRIVATE to this collection: the options and results that the modules for volumes share."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import restart_wait
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import backups, volumes
 
 Json = dict[str, Any]
-PATH = "/swarm-agent/volumes"
 ARGUMENTS = dict(_client.ARGUMENTS, wait_timeout={"type": "int", "default": 3600})
 STACK_ARGUMENTS = {"stack": {"type": "str"}, "partial": {"type": "bool", "default": False}}
-POLL_S = 0.5
 
 
-def build_path(name: str) -> str:
-    return f"{PATH}/{quote(name, safe='')}"
-
-
-class VolumeClient:
+class VolumeClient(volumes.VolumeOperations):
     """``changed``: the volumes on which an operation has succeeded, or would start in check mode."""
 
     def __init__(self, module: AnsibleModule, *, any_release: bool = False) -> None:
+        client = _client.Client.of(module)
+        super().__init__(client, is_dry_run=module.check_mode, timeout_s=module.params["wait_timeout"])
+        _client.require_manager(client, any_release)
         self.module = module
-        self.client = _client.Client.of(module)
-        _client.require_manager(self.client, any_release)
         self.changed: list[str] = []
         self.details: Json = {}  # more keys of the module's result
-        self.results: Json = {}  # of the finished operations, by volume
+        self.finished = volumes.FinishedOperation({}, {})  # each volume after its own operation
         for option in ("name", "stack"):
             if module.params.get(option) == "":
                 raise ApiError(f"{option} is empty")
 
+    def warn(self, text: str) -> None:
+        self.module.warn(text)
+
+    def describe_absence(self, progress: Json, verb: str) -> str:
+        cause = f"it {progress['WaitsFor']}" if progress["WaitsFor"] else progress["Message"]
+        return f"{progress['Name']} does not run after the {verb}: {cause or progress['State']}"
+
     def apply(
         self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool
     ) -> Json:
-        """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail.
-
-        Databases come first, so that a later backup of files has the uploads that their rows refer to.
-        """
+        """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail."""
         if self.module.params["name"] is not None:
             return self.conclude(label, self.apply_each([self.module.params["name"]], action))
-        volumes = list(filter(wanted, self.list_backed_up()))
-        ordered = sorted(volumes, key=lambda one: not (one.get("Backup") or {}).get("Database"))
-        errors = self.apply_each([one["Name"] for one in ordered], action)
-        if ordered != volumes:  # the result lists them by name
+        chosen = {one["Name"]: one for one in self.list_backed_up() if wanted(one)}
+        ordered = backups.put_databases_first(chosen, chosen.values())
+        errors = self.apply_each(ordered, action)
+        if ordered != list(chosen):  # the result lists them by name
             self.changed.sort()
         return self.conclude(label, errors)
 
     def apply_each(self, names: list[str], action: Callable[[str], object]) -> list[str]:
-        """Act on each volume that has not changed with an earlier one, and return the errors."""
-        errors = []
-        for name in names:
-            try:
-                if name not in self.changed:
-                    action(name)
-            except ApiError as error:
-                errors.append(f"{name}: {error}")
-        return errors
+        return [f"{name}: {error}" for name, error in volumes.apply_each(names, action, self.changed).items()]
 
     def conclude(self, label: str, errors: list[str]) -> Json:
         """Return the module's result, or fail with it."""
@@ -75,7 +64,7 @@ class VolumeClient:
     def list_all(self) -> list[Json]:
         """Return the volumes. The backup before an upgrade may meet a swarm that does not track any."""
         try:
-            return list(self.client.get(PATH))
+            return list(self.client.get(volumes.PATH))
         except ApiError as error:
             if error.status not in (404, 501):
                 raise
@@ -83,18 +72,13 @@ class VolumeClient:
 
     def list_backed_up(self) -> list[Json]:
         """Return the volumes with backup labels, of the whole swarm or of ``stack``."""
-        volumes = [volume for volume in self.list_all() if volume.get("Backup")]
+        found = [volume for volume in self.list_all() if volume.get("Backup")]
         if (stack := self.module.params.get("stack")) is not None:
-            stores = self.client.get(f"/swarm-agent/stacks/{quote(stack, safe='')}").get("Backups") or ()
-            text = "{Kind} {Name} has no backup, because {Problem}"
-            self.check_coverage([text.format_map(one) for one in stores if one["Problem"]])
-            if not any(one["Method"] for one in stores):
-                raise ApiError(
-                    f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file"
-                )
-            names = {one["Volume"] for one in stores if one["Method"]}
-            volumes = [volume for volume in volumes if volume["Name"] in names]
-        return list(filter(None, map(self.wait_for_lookup, volumes)))
+            stores = backups.fetch_stores(self.client, stack)
+            self.check_coverage(list(backups.describe_uncovered(stores).values()))
+            names = backups.list_covered(stack, stores)
+            found = [volume for volume in found if volume["Name"] in names]
+        return list(filter(None, map(self.wait_for_lookup, found)))
 
     def check_coverage(self, problems: list[str]) -> None:
         """Fail for data without backups, or only warn of it with the option ``partial``."""
@@ -103,88 +87,42 @@ class VolumeClient:
         for problem in problems:
             self.module.warn(problem)
 
-    def find(self, name: str) -> Json:
-        """The volume, or an empty dict."""
-        try:
-            return dict(self.client.get(build_path(name)))
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            return {}
-
     def wait_until_idle(self, name: str) -> Json:
         """A scheduled backup, or the operation of an interrupted play, may be running."""
-        return self._wait(name, lambda volume: not volume.get("Operation"))
+        return self.wait_until(name, lambda volume: not volume.get("Operation"))
 
     def wait_for_failover(self, name: str) -> Json:
         """Other operations are not awaited: they cannot end while the owner is lost."""
-        return self._wait(name, lambda volume: (volume.get("Operation") or {}).get("Kind") != "failover")
+        return self.wait_until(name, lambda volume: (volume.get("Operation") or {}).get("Kind") != "failover")
 
     def wait_for_verification(self, name: str) -> Json:
         """An automatic verification is not awaited, because a requested one replaces it."""
         self.wait_until_idle(name)
-        return self._wait(name, lambda volume: (volume.get("Verification") or {}).get("Automatic", True))
+        return self.wait_until(name, lambda volume: (volume.get("Verification") or {}).get("Automatic", True))
 
     def wait_for_lookup(self, volume: Json) -> Json:
         if volume.get("Lookup") != "due":
             return volume
-        return self._wait(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])
+        return self.wait_until(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])
 
-    def wait_for_service(self, name: str) -> str:
-        """Wait until a service runs again. Return why it does not, or an empty string."""
-        began = time.monotonic()
-        while True:
-            (progress,) = self.client.get("/swarm-agent/progress", {"services": name})
-            if restart_wait.is_running(progress):
-                return ""
-            if restart_wait.is_overdue(progress, time.monotonic() - began):
-                waits_for = progress["WaitsFor"]
-                return f"it {waits_for}" if waits_for else progress["Message"] or progress["State"]
-            time.sleep(POLL_S)
-
-    def operate(self, name: str, verb: str, body: Json, path: str = "") -> Json:
-        """Act on a volume, or with ``path`` on those of a stack."""
-        body = {key: value for key, value in body.items() if value is not None}
-        body["DryRun"] = self.module.check_mode
-        started: Json = self.client.call("POST", f"{path or build_path(name)}/{verb}", body=body)
-        return self.finish(name, verb, started)
-
-    def finish(self, name: str, verb: str, started: Json) -> Json:
-        """Wait for an operation that has started, and record its result."""
-        if started["Changed"] and not self.module.check_mode:
-            name = name or started["Volumes"][0]
-            key = "Verification" if verb == "verify" else "Operation"
-            volume = self._wait(name, lambda now: (now.get(key) or {}).get("ID") != started["ID"])
-            errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]
-            if errors != [""]:
-                raise ApiError(errors[0] if errors else f"the result of the {verb} is no longer known")
-            self._read_results(verb, started)
-        if started["Changed"]:
-            self.changed += started["Volumes"]
+    def operate(self, name: str, verb: str, body: Json) -> Json:
+        """Start an operation on a volume, and wait for it."""
+        started = self.start_backup(name, body) if verb == "backup" else self.start(name, verb, body)
+        self.record(verb, started, name)
         return started
 
-    def _read_results(self, verb: str, started: Json) -> None:
-        for name in started["Volumes"]:
-            for result in self.find(name).get("Results", ()):
-                if result["ID"] != started["ID"]:
-                    continue
-                self.results[name] = result
-                if result.get("Omitted"):
-                    paths = ", ".join(result["Omitted"])
-                    self.module.warn(
-                        f"the {verb} of {name} left out the data in {paths}: see swarmctl doctor"
-                    )
-
-    def _wait(self, name: str, condition: Callable[[Json], bool]) -> Json:
-        deadline = time.monotonic() + self.module.params["wait_timeout"]
-        while True:
-            volume = self.find(name)
-            if condition(volume):
-                return volume
-            if time.monotonic() >= deadline:
-                operation = volume["Operation"] or volume["Verification"]
-                raise ApiError(
-                    f"timed out: the {operation['Kind']} continues at step {operation['Step']}. Run the task "
-                    f"again to wait for it, or run swarmctl volume cancel {name}"
+    def record(self, verb: str, started: Json, name: str = "") -> None:
+        """Wait for an operation that has started, and keep its result."""
+        if started["Changed"] and not self.is_dry_run:
+            finished = self.finish(name or started["Volumes"][0], verb, started)
+            for member, result in finished.results.items():
+                self.finished.volumes[member], self.finished.results[member] = (
+                    finished.volumes[member],
+                    result,
                 )
-            time.sleep(POLL_S)
+                if paths := ", ".join(result.get("Omitted") or ()):
+                    self.warn(f"the {verb} of {member} left out the data in {paths}: see swarmctl doctor")
+            if verb != "restore" and finished.has_stopped_tasks(verb):  # a service may need further restores
+                self.wait_for_services(finished.list_members(), verb)
+        if started["Changed"]:
+            self.changed += started["Volumes"]

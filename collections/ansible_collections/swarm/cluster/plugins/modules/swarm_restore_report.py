@@ -115,10 +115,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _last_proxy,
     _outcome,
     _restore_report,
-    _volumes,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import build_path
 
 Json = dict[str, Any]
 Check = tuple[str, str, bool, str]  # kind, name, whether it passed, details
@@ -135,7 +135,7 @@ def has_no_backup(client: Client, item: Json) -> bool:
     if item["State"] != "restorable" or item["Backup"]:
         return bool(item["State"] == "missing")
     try:
-        return not client.get(f"{_volumes.build_path(item['Volume'])}/backups")
+        return not client.get(build_path("volumes", item["Volume"], "backups"))
     except ApiError as error:
         return "repository" in str(error) and str(error).endswith("does not exist")
 

@@ -153,6 +153,7 @@ removed_keys:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.backups import describe_damage
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
@@ -165,8 +166,8 @@ def has_data(volume: _volumes.Json) -> bool:
 def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.wait_until_idle(name)
     started = volumes.operate(name, "backup", {"AcceptSize": volumes.module.params["accept_size"] or None})
-    for member in () if volumes.module.check_mode else started["Volumes"]:
-        last = volumes.find(member).get("LastBackup") or {}
+    for member in started["Volumes"]:
+        last = volumes.finished.volumes.get(member, {}).get("LastBackup") or {}
         if last:
             volumes.details["backups"][member] = last["ID"]
         if last.get("Fallback") and (reason := last.get("Instant", {}).get("Reason")):
@@ -191,23 +192,20 @@ def verify(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.wait_for_verification(name)
     params = volumes.module.params
     volumes.operate(name, "verify", {"Backup": params["backup"], "Load": params["load"] or None})
-    if params["load"] and name in volumes.results:
-        record_load(volumes, name, volumes.results[name]["Load"])
-    if name in volumes.results:
-        volumes.details["verified"][name] = volumes.results[name]["Backup"]
-    health = volumes.find(name).get("BackupHealth") or {}
-    if health.get("Damage"):
-        volumes.module.warn(f"{name}: {health['Damage']}")
-    if health.get("DamagedBackups"):
-        volumes.module.warn(f"{name}: these backups lack data: {', '.join(health['DamagedBackups'])}")
+    if params["load"] and name in volumes.finished.results:
+        record_load(volumes, name, volumes.finished.results[name]["Load"])
+    if name in volumes.finished.results:
+        volumes.details["verified"][name] = volumes.finished.results[name]["Backup"]
+    for text in describe_damage(volumes.finished.volumes.get(name) or volumes.find(name)):
+        volumes.warn(text)
 
 
 def rekey(volumes: _volumes.VolumeClient, name: str) -> None:
     remove_old = volumes.module.params["remove_old"]
     volumes.wait_until_idle(name)
     volumes.operate(name, "rekey", {"RemoveOld": remove_old})
-    if remove_old and name in volumes.results:
-        volumes.details["removed_keys"][name] = volumes.results[name]["RemovedKeys"]
+    if remove_old and name in volumes.finished.results:
+        volumes.details["removed_keys"][name] = volumes.finished.results[name]["RemovedKeys"]
 
 
 OPERATIONS = {"backup": back_up, "verify": verify, "rekey": rekey}

@@ -69,22 +69,23 @@ volumes:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import Json, build_path
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
-def list_swarm_volumes(module: AnsibleModule) -> list[_volumes.Json]:
+def list_swarm_volumes(module: AnsibleModule) -> list[Json]:
     client, name = _client.Client.of(module), module.params["name"]
     _client.require_manager(client)
     try:
-        found = client.get(_volumes.build_path(name) if name else _volumes.PATH, {"size": 1})
+        found = client.get(build_path("volumes", name) if name else "/swarm-agent/volumes", {"size": 1})
     except _client.ApiError as error:
         if error.status != 404 or not name:
             raise
         return []
     found = [found] if name else found
     for volume in found if module.params["backups"] else ():
-        path = f"{_volumes.build_path(volume['Name'])}/backups"
+        path = build_path("volumes", volume["Name"], "backups")
         volume["Backups"] = client.get(path) if volume.get("Backup") else []
     return found
 

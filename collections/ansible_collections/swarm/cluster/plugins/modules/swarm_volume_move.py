@@ -119,11 +119,11 @@ loss_seconds:
   version_added: 0.9.0
 """
 
-from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import build_path
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
 
 
@@ -135,10 +135,10 @@ def move(volumes: _volumes.VolumeClient, name: str) -> None:
 
 def move_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     params = volumes.module.params
-    path = f"/swarm-agent/stacks/{quote(params['stack'], safe='')}"
-    for name in volumes.client.get(path).get("Data", {}).get("Volumes", ()):
+    for name in volumes.client.get(build_path("stacks", params["stack"])).get("Data", {}).get("Volumes", ()):
         volumes.wait_until_idle(name)
-    started = volumes.operate("", "move", {"Node": params["node"]}, path)
+    started = volumes.start(params["stack"], "move", {"Node": params["node"]}, "stacks")
+    volumes.record("move", started)
     return {
         "changed": started["Changed"],
         "volumes": volumes.changed,
@@ -163,8 +163,8 @@ def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
     except ApiError as error:
         text = str(error).replace("--accept-loss", "accept_loss:").replace("pass --force", "set force: true")
         raise ApiError(text, error.status) from error
-    if name in volumes.results:
-        volumes.details["loss_seconds"] = volumes.results[name]["LossSeconds"]
+    if name in volumes.finished.results:
+        volumes.details["loss_seconds"] = volumes.finished.results[name]["LossSeconds"]
 
 
 def check_options(params: _volumes.Json) -> None:

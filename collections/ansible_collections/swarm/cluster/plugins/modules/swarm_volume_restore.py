@@ -148,11 +148,12 @@ migrations:
 
 from collections.abc import Callable
 from typing import NamedTuple
-from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import backups
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.volumes import OperationOverdue
 
 LABEL = "swarm_volume_restore"
 # What follows the leader's message, by its code. Without name, replace would apply to all healthy volumes.
@@ -192,13 +193,12 @@ def select(volumes: _volumes.VolumeClient) -> list[str]:
     params = volumes.module.params
     if params["name"]:
         return [params["name"]]
-    path, query = "/swarm-agent/restore-selection", {"stack": params["stack"] or "", "scope": "all"}
-    selection = volumes.client.get(path, query)
+    selection = backups.fetch_selection(volumes.client, params["stack"] or "", "all")
     volumes.check_coverage([one["Message"] for one in selection["Uncovered"]])
-    for volume in volumes.client.get(_volumes.PATH):
+    for volume in volumes.list_all():
         if volume["Name"] in selection["Volumes"]:
             volumes.wait_for_lookup(volume)
-    selection = volumes.client.get(path, query)
+    selection = backups.fetch_selection(volumes.client, params["stack"] or "", "all")
     return sorted(set(selection["Volumes"]) - set(selection["New"]))
 
 
@@ -212,7 +212,7 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
     if params["alone"]:
         body["Alone"] = True
     body.update(OnlyLost=not params["replace"], DespiteKept=True)
-    plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore-plan", body=body)
+    plan = backups.plan_restore(volumes.client, name, body)
     refusal = plan["Refusal"] or (plan["BackupProblem"] if volumes.module.check_mode else None)
     if refusal is None:
         split = plan.get("Split") if params["name"] else None  # otherwise the rest of the group follows
@@ -237,24 +237,12 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
 
 
 def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:
-    for name in () if volumes.module.check_mode else names:
-        for one in volumes.find(name).get("UndoneMigrations", ()):
+    for name in names:
+        for one in volumes.finished.volumes.get(name, {}).get("UndoneMigrations", ()):
             volumes.module.warn(one["Message"])
             volumes.details["migrations"].append(
                 {"volume": name, "service": one["Service"], "command": one["Command"]}
             )
-
-
-def wait_for_services(volumes: _volumes.VolumeClient, names: list[str]) -> None:
-    """Wait for the volumes' services. A problem is only a warning, so that nobody repeats the restore."""
-    if volumes.module.check_mode:
-        return
-    for service in sorted({one["Service"] for name in names for one in volumes.find(name).get("Claims", ())}):
-        try:
-            if cause := volumes.wait_for_service(service):
-                volumes.module.warn(f"{service} does not run after the restore: {cause}")
-        except ApiError as error:
-            volumes.module.warn(f"cannot check whether {service} runs: {error}")
 
 
 def report(volumes: _volumes.VolumeClient, restored: list[str], request: Request) -> None:
@@ -265,7 +253,7 @@ def report(volumes: _volumes.VolumeClient, restored: list[str], request: Request
         volumes.details.setdefault("diff", {"before": {}, "after": {}})["after"].update(request.chosen)
     volumes.details["backups"] = [
         {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
-        for member, result in volumes.results.items()
+        for member, result in volumes.finished.results.items()
         if (backup := result.get("Restored"))
     ]
 
@@ -305,17 +293,17 @@ def restore_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     unchanged = apply(volumes, check)
     if not requests:
         return unchanged
-    body = dict(next(iter(requests.values())).body)
-    body["Volumes"] = dict.fromkeys(requests, body.pop("Backup", "latest"))
-    path = f"/swarm-agent/stacks/{quote(volumes.module.params['stack'], safe='')}/restore"
+    body = dict(next(iter(requests.values())).body, DryRun=volumes.is_dry_run)
+    wanted = dict.fromkeys(requests, body.pop("Backup", "latest"))
+    groups = backups.start_joint_restore(volumes.client, volumes.module.params["stack"], wanted, body)
     errors = []
-    for started in volumes.client.call("POST", path, body={**body, "DryRun": volumes.module.check_mode}):
+    for name, started in groups.items():
         try:
-            restored = volumes.finish("", "restore", started)["Volumes"]
-            report(volumes, restored, requests[restored[0]])
+            volumes.record("restore", started)
+            report(volumes, started["Volumes"], requests[name])
         except ApiError as error:
             errors.append(explain(volumes, error))
-            if errors[-1].startswith("timed out"):  # the others have the same operation
+            if isinstance(error, OperationOverdue):  # the others have the same operation
                 break
     return volumes.conclude(LABEL, list(dict.fromkeys(errors)))
 
@@ -350,7 +338,7 @@ def main() -> None:
             result = restore_stack(volumes)
         else:
             result = apply(volumes, lambda name: restore(volumes, name))
-        wait_for_services(volumes, volumes.changed)
+        volumes.wait_for_services(volumes.finished.list_members(), "restore")
         return result
 
     _outcome.finish(module, LABEL, run)

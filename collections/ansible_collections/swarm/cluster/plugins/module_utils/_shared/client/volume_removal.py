@@ -3,36 +3,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Iterator
 from typing import Any
-from urllib.parse import quote
 
-Json = dict[str, Any]
-POLL_S = 0.5
+from .polling import tick
+from .requests import AgentClient, ApiError, Json, build_path
+
 _ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 
 
-class VolumeRemovalError(Exception):
-    """The message is for the user."""
+class VolumeRemovalError(ApiError):
+    """Volumes cannot be deleted, or have not been."""
 
 
 class VolumeRemoval:
-    """Reads which volumes a stack owns, so create it before the stack is removed.
+    """Reads which volumes a stack owns, so create it before the stack is removed."""
 
-    ``send`` takes a method, a target and a body, and raises ``refusal``, which has a ``status``.
-    """
-
-    def __init__(
-        self,
-        send: Callable[..., Any],
-        refusal: type[Exception],
-        stack: str,
-        clock: Callable[[], float],
-        sleep: Callable[[float], None],
-    ) -> None:
-        self._send, self._refusal, self._clock, self._sleep = send, refusal, clock, sleep
-        self._survey = send("GET", f"/swarm-agent/stacks/{quote(stack, safe='')}/volumes")
-        self._deadline = 0.0
+    def __init__(self, client: AgentClient, stack: str, timeout_s: float) -> None:
+        self._client, self._timeout_s = client, timeout_s
+        self._survey = self._get(build_path("stacks", stack, "volumes"))
         self.volumes: list[Json] = self._survey["Volumes"]
 
     def describe_kept(self) -> list[str]:
@@ -53,13 +43,13 @@ class VolumeRemoval:
                     f"nothing was changed, because volume {one['Name']} cannot be deleted: {one['Obstacle']}"
                 )
 
-    def delete(self, timeout_s: float) -> Iterator[str]:
+    def delete(self) -> Iterator[str]:
         """Yield each volume's name once no node has it. A failure does not spare the other volumes."""
-        self._deadline, errors = self._clock() + timeout_s, []
+        deadline, errors = time.monotonic() + self._timeout_s, []
         for name in (one["Name"] for one in self.volumes):
             try:
-                self._delete_copies(name)
-            except (VolumeRemovalError, self._refusal) as error:
+                self._delete_copies(name, deadline - time.monotonic())
+            except ApiError as error:
                 errors.append(f"{name}: {error}")
             else:
                 yield name
@@ -72,26 +62,27 @@ class VolumeRemoval:
                 + "\n".join(errors)
             )
 
-    def _delete_copies(self, name: str) -> None:
+    def _delete_copies(self, name: str, timeout_s: float) -> None:
         """One operation deletes a node's copy with its standbys, but several nodes may have their own."""
-        target, started = f"/swarm-agent/volumes/{quote(name, safe='')}", ""
-        while (volume := self._find(target)) and (volume["Copies"] or volume["OwnerID"]):
+        target, started = build_path("volumes", name), ""
+        for elapsed in tick(timeout_s):
+            volume = self._find(target)
+            if not (volume and (volume["Copies"] or volume["OwnerID"])):
+                return
             result = next((one for one in volume["Results"] if one["ID"] == started), None)
             if result and result["Error"]:
                 raise VolumeRemovalError(result["Error"])
             awaited = "the swarm still lists it" if result else self._describe_use(volume)
-            if self._clock() > self._deadline:
-                raise VolumeRemovalError(f"timed out: {awaited or 'a node still has it'}")
-            if not awaited:
+            if not awaited and elapsed < timeout_s:
                 started = self._start(target, volume) or started
-            self._sleep(POLL_S)
+        raise VolumeRemovalError(f"timed out: {awaited or 'a node still has it'}")
 
     def _start(self, target: str, volume: Json) -> str:
         """Return the operation's id; "" if the volume has changed since it was read."""
         source = {} if volume["OwnerID"] else {"From": volume["Copies"][0]["NodeID"]}
         try:
-            return str(self._send("POST", f"{target}/remove", {"Force": True, **source})["ID"])
-        except self._refusal:
+            return str(self._client.call("POST", f"{target}/remove", body={"Force": True, **source})["ID"])
+        except ApiError:
             now = self._find(target)
             if now and all(now[key] == volume[key] for key in ("Copies", "OwnerID", "Operation")):
                 raise
@@ -102,16 +93,14 @@ class VolumeRemoval:
             return f"its {operation['Kind']} operation has not ended"
         nodes = {volume["OwnerID"], *(copy["NodeID"] for copy in volume["Copies"])}
         services = set(self._survey["ServiceIDs"])
-        for task in self._send("GET", "/tasks"):
+        for task in self._get("/tasks"):
             is_own = task.get("ServiceID") in services and task.get("NodeID") in nodes
             if is_own and task["Status"]["State"] not in _ENDED:
                 return f"task {task['ID']} has not stopped"
         return ""
 
-    def _find(self, target: str) -> Json | None:
-        try:
-            return dict(self._send("GET", target))
-        except self._refusal as error:
-            if getattr(error, "status", 0) != 404:
-                raise
-            return None
+    def _get(self, target: str) -> Any:
+        return self._client.poll(lambda: self._client.get(target), self._timeout_s)
+
+    def _find(self, target: str) -> Json:
+        return self._client.poll(lambda: self._client.find(target), self._timeout_s)

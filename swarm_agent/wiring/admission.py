@@ -6,6 +6,7 @@ from swarm_agent.access.policy import admission as stack_policies
 from swarm_agent.access.policy import releases
 from swarm_agent.core.api.leader.extensions import Admission, Rule
 from swarm_agent.core.control import changes, references
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
 from swarm_agent.core.objects.stored.records import Config, Content, Node, Service
 from swarm_agent.data.api.shared_data import SharedDataCheck
@@ -57,15 +58,15 @@ ADMISSION = Admission(
     surveys=(SharedDataCheck,),
     guards=(image_writes.guard_services,),
     warnings=(
-        Rule(changes.AcceptedService, http_admission.list_warnings),
-        Rule(changes.AcceptedService, closed_ports.list_change_warnings),
-        Rule(changes.AcceptedService, update_forecast.list_warnings),
-        Rule(changes.AcceptedService, volumes.list_change_warnings),
-        Rule(changes.AcceptedService, server_admission.list_warnings),
-        Rule(changes.AcceptedService, standbys.list_service_warnings),
-        Rule(changes.AcceptedService, releases.list_service_warnings),
-        Rule(changes.AcceptedRollback, update_forecast.list_obstacles),
-        Rule(changes.AcceptedRemoval, unmounted_volumes.list_removal_warnings),
-        Rule(Content, http_admission.list_version_warnings),
+        (Cause.ROUTE, Rule(changes.AcceptedService, http_admission.list_warnings)),
+        (Cause.PORT_CLOSED, Rule(changes.AcceptedService, closed_ports.list_change_warnings)),
+        (Cause.NO_NODE, Rule(changes.AcceptedService, update_forecast.list_warnings)),
+        (Cause.VOLUME, Rule(changes.AcceptedService, volumes.list_change_warnings)),
+        (Cause.SECOND_WRITER, Rule(changes.AcceptedService, server_admission.list_warnings)),
+        (Cause.STANDBYS, Rule(changes.AcceptedService, standbys.list_service_warnings)),
+        (Cause.POLICY, Rule(changes.AcceptedService, releases.list_service_warnings)),
+        (Cause.NO_NODE, Rule(changes.AcceptedRollback, update_forecast.list_obstacles)),
+        (Cause.VOLUME_LEFT, Rule(changes.AcceptedRemoval, unmounted_volumes.list_removal_warnings)),
+        (Cause.ROUTE, Rule(Content, http_admission.list_version_warnings)),
     ),
 )

@@ -73,7 +73,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     assert f"keep the data of {FILES}, run swarmctl stack restore shop --lost\n" in output
     code, output = swarmctl("restore", "--lost")
     assert (code, list_restored(site)) == (2, [])
-    assert output.endswith("Make sure that the host is off, then pass --lost --force\n")
+    assert output.endswith("host is off, then pass --force. Add --lost, which spares the healthy volumes\n")
     for option in ("--force", "--partial"):
         code, output = swarmctl("restore", "--all", option, "--partial", "--dry-run")
         assert code == 0
@@ -100,7 +100,7 @@ def test_restore_keeps_healthy_data_while_a_node_is_lost(swarm, deploy, swarmctl
 def test_module_restores_only_what_is_lost_and_warns_if_it_replaces_more(swarm, deploy):
     site = deploy()
     lose_cache(swarm, site)
-    assert swarm.run("swarm_volume_restore", stack="shop")["msg"].endswith("then set force=true")
+    assert swarm.run("swarm_volume_restore", stack="shop")["msg"].endswith("then set force: true")
     result = swarm.run("swarm_volume_restore", stack="shop", replace=True, check=True)
     assert "remove replace=true" in result["msg"]
     result = swarm.run("swarm_volume_restore", stack="shop", replace=True, force=True, check=True)

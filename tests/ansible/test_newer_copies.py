@@ -174,7 +174,10 @@ def test_copy_from_before_the_backup_does_not_prevent_the_advice_for_a_lost_node
     with pytest.raises(ApiError) as refusal:
         story.run(story.cluster.api("DELETE", node))
     code, output = story.follow(str(refusal.value).replace("STACK", "shop"), "stack restore")
-    assert (code, output.endswith("then pass --lost --force\n")) == (2, True)
+    assert (code, output.endswith("then pass --force. Add --lost, which spares the healthy volumes\n")) == (
+        2,
+        True,
+    )
     (down,) = story.list_findings("NODE_DOWN")
     assert down["Do"].endswith("swarmctl help NODE_DOWN")
     assert story.follow(story.read_advice(FILES), "stack restore")[0] == 0

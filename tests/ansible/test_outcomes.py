@@ -31,10 +31,11 @@ class Swarm:
         self.sim, self.cluster, self.run = sim, sim.cluster, run
         self.meanwhile = None
 
-    def exchange(self, method, url, data, _headers):
+    def exchange(self, method, url, data, headers):
         path, _, query = url.partition("?")
+        syntax = (headers or {}).get("Swarm-Client", "")
         try:
-            status, body = 200, self.sim.run(self.cluster.api(method, path, data, query))
+            status, body = 200, self.sim.run(self.cluster.api(method, path, data, query, syntax))
         except ApiError as error:
             status, body = error.status, error.body
         data = body if isinstance(body, bytes) else json.dumps(body).encode()

@@ -32,8 +32,8 @@ def site(swarm, tmp_path):  # noqa: F811
 
 @pytest.fixture
 def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
-    def exchange(_client, method, target, data, _headers):
-        return swarm.exchange(method, target, data, {})
+    def exchange(_client, method, target, data, headers):
+        return swarm.exchange(method, target, data, headers)
 
     def run(*words, command="stack", name="shop"):
         code = 0

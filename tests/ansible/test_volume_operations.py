@@ -51,7 +51,7 @@ def test_failover_needs_consent_and_happens_once(swarm):
     world.max_loss_s = math.inf
     swarm.sim.run(swarm.cluster[owner].power_cut())
     swarm.sim.run(world.until("the owner is lost", lambda: world.record.lost_at))
-    loss = re.search(r"confirm with accept_loss: (\S+)$", fail_over(force=True)["msg"])[1]
+    loss = re.search(r"to confirm, set accept_loss: (\S+)$", fail_over(force=True)["msg"])[1]
     assert "set force: true" in fail_over(accept_loss=loss)["msg"]
     epoch, consent = world.record.epoch, {"accept_loss": loss, "force": True}
     predicted = fail_over(check=True, **consent)

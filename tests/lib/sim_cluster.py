@@ -185,9 +185,9 @@ class SimCluster:
         return manager.store
 
     # --- what people do --------------------------------------------------------------------------------------------------------
-    async def api(self, method: str, path: str, body: Any = None, query: str = "") -> Any:
+    async def api(self, method: str, path: str, body: Any = None, query: str = "", syntax: str = "") -> Any:
         """At the leader's socket."""
-        return await (await self.any_leader()).api(method, path, body, query)
+        return await (await self.any_leader()).api(method, path, body, query, syntax)
 
     async def create(self, name: str, replicas: int = 1, image: str = "web:1", **more: Any) -> str:
         """``more`` goes into the spec; ``Container`` into the container's."""

@@ -300,13 +300,15 @@ class SimHost:
     def node_id(self) -> str:
         return self.process.daemon.node_id if self.process is not None else ""
 
-    async def api(self, method: str, path: str, body: Any = None, query: str = "") -> Any:
+    async def api(self, method: str, path: str, body: Any = None, query: str = "", syntax: str = "") -> Any:
         """A call at this host's socket; the decoded answer. ``ApiError``, or ``Killed`` with the outcome unknown."""
         if self.process is None:
             raise Killed(f"no daemon runs on {self.name}")
         payload = b"" if body is None else body if isinstance(body, bytes) else msgspec.json.encode(body)
         target = f"{path}?{query}" if query else path
-        head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
+        head = h11.Request(
+            method=method, target=target, headers=[("Host", "swarm"), ("Swarm-Client", syntax)]
+        )
         status, answer = await self.process.run(_serve(self.process.daemon, Request(head, None, payload)))
         if status < 400 and (path.endswith("/logs") or "/dashboard/" in path):
             return answer

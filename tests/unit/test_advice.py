@@ -14,18 +14,26 @@ LOSSY = re.compile(
     r"|\b(?:force|replace|partial|prune|cluster_force|cluster_skip_missing)(?:=|: )true\b"
     r"|\b(?:reset\.yml|cluster\.reset)"
     r"|\bsubvolume delete|\bblkdiscard|\brm -r?f|\bsystem prune|affinity: prefer"
+    r"|\{(?:FORCE|PRUNE)\}|\b(?:DropService|SetOption(?=\(.(?:accept_loss|allow_empty|replace_files)))\b"
 )
 
 
 def list_messages(path):
-    """Return a file's lines without comments. Of Python, return the strings with several words."""
+    """Return a file's lines without comments. Of Python, return remedies and strings of several words."""
     text = path.read_text()
     if path.suffix != ".py":
         return [line for line in text.splitlines() if not line.lstrip().startswith("#")]
     nodes = list(ast.walk(ast.parse(text))) if LOSSY.search(text) else []
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     strings = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
-    return [one for one in strings if isinstance(one, str) and " " in one]
+    fields = (f"{{{ast.unparse(node.value)}}}" for node in nodes if isinstance(node, ast.FormattedValue))
+    calls = (ast.unparse(node) for node in nodes if isinstance(node, ast.Call) and _is_remedy(node.func))
+    remedies = [*(one for one in fields if "(" not in one), *calls]
+    return [one for one in strings if isinstance(one, str) and " " in one] + remedies
+
+
+def _is_remedy(function):
+    return isinstance(function, ast.Name) and function.id in ("SetOption", "DropService")
 
 
 def count_advice():
@@ -45,4 +53,4 @@ def test_new_advice_that_can_lose_data_is_reviewed():
     found = count_advice()
     new = {name: dict(counts) for name, counts in found.items() if counts - Counter(reviewed.get(name, {}))}
     assert not new, "follow this advice where it is printed, and then record it in reviewed_advice.toml"
-    assert "--force" in found["swarm_agent/data/engine/planning.py"]
+    assert "{FORCE}" in found["swarm_agent/data/engine/planning.py"]

@@ -170,7 +170,8 @@ def _plan_restores(
         try:
             plan = replacement.fetch_plan(path, name, body, only_lost=arguments.lost)
         except Failed as error:
-            errors[name] = f"{name}: {error}".replace("pass --force", "pass --lost --force")
+            needs_scope = error.offers("force") and not arguments.lost
+            errors[name] = f"{name}: {error}" + ". Add --lost, which spares the healthy volumes" * needs_scope
             continue
         if plan["BackupProblem"]:
             errors[name] = f"{name}: {replacement.format_remark(plan['BackupProblem'])}"

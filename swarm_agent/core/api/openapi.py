@@ -72,12 +72,18 @@ def document(table: RouteTable) -> Json:
             "default": {"$ref": "#/components/responses/Error"},
         }
         paths.setdefault(call.path, {})[call.method.lower()] = operation
-    cause = {"type": "string", "description": "A code for some errors, such as no_leader or out_of_sequence."}
+    cause = {"type": "string", "description": "A code, such as no_leader or leaves_data."}
+    remedies = {"type": "array", "items": {"type": "object", "required": ["Action"]}}
     fields = {name: {"type": "string"} for name in ("Reason", "Kind", "Name", "Holder")}
     conflicts = {"type": "array", "items": {"type": "object", "properties": fields}}
     error = {
         "type": "object",
-        "properties": {"message": {"type": "string"}, "cause": cause, "conflicts": conflicts},
+        "properties": {
+            "message": {"type": "string"},
+            "cause": cause,
+            "conflicts": conflicts,
+            "remedies": remedies,
+        },
         "required": ["message"],
     }
     whole: Json = {

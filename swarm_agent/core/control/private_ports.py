@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.http_routes import is_within
 from swarm_agent.core.objects.labels.options import options
@@ -26,9 +27,11 @@ from swarm_agent.core.objects.labels.port_addresses import (
     build_table,
     format_table,
 )
+from swarm_agent.core.objects.notices import Notice
 from swarm_agent.core.objects.ports import map_addresses
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
 
@@ -154,12 +157,16 @@ def check_update(before: ServiceSpec, spec: ServiceSpec) -> None:
     opened = _list_opened(before, spec)
     stated = map_addresses(spec) if opened else {}
     if omitted := [port for port in opened if not stated[port]]:
-        entry = format_table({omitted[0]: ["0.0.0.0"]})
+        if STACK_LABEL in spec.labels and get_syntax().reads_codes:
+            place = "in ports"
+        elif get_syntax().is_ansible:
+            place = "as host_ip"
+        else:
+            place = f"in the label {LABEL}, such as {format_table({omitted[0]: ['0.0.0.0']})}"
         raise FailedPrecondition(
             f"{_describe(omitted)} of service {spec.name} would become public, because this change omits "
-            "its address. State the address again, or 0.0.0.0 to open the port: in ports for swarmctl, as "
-            f"host_ip in Ansible, or for docker in the label {LABEL}, such as {entry}"
-        )
+            f"its address. State the address again {place}, or state 0.0.0.0 to open the port"
+        ).with_cause(Cause.OPENS_PORT)
 
 
 def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
@@ -169,7 +176,7 @@ def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
         f"this change removes the label {ALLOW_LABEL}, which opens the ports of service {spec.name} "
         "to every client"
     )
-    return [warning]
+    return [Notice(warning, Cause.OPENS_PORT)]
 
 
 def _admits_everyone(before: ServiceSpec, after: ServiceSpec) -> bool:

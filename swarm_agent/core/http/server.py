@@ -22,8 +22,11 @@ import msgspec
 from swarm_agent.core.http.client import IdleConnections
 from swarm_agent.core.http.connection_limiter import Gate, Visitor, open_streams
 from swarm_agent.core.http.hijacked_streams import StreamLedger
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import InvalidSpec, SwarmError, UserError
 from swarm_agent.core.objects.limits import API_BODY, API_HEAD, API_IDLE, API_SOCKET
+from swarm_agent.core.objects.notices import Notice, list_views
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity
 
 log = logging.getLogger(__name__)
@@ -52,10 +55,22 @@ class Streamed(msgspec.Struct):
 
 HANDED_OVER = object()
 _STATUSES = frozenset(map(int, http.HTTPStatus))
-_json = msgspec.json.Encoder()
+
+
+def _encode_notice(value: object) -> str:
+    if not isinstance(value, Notice):
+        raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
+    return str(value)
+
+
+_json = msgspec.json.Encoder(enc_hook=_encode_notice)
 
 
 def json_response(value: Any, status: int = 200) -> Response:
+    """An object with typed ``Warnings`` also gets their ``Notices``, if the client reads them."""
+    warnings = value.get("Warnings") if isinstance(value, dict) and "Notices" not in value else None
+    if any(isinstance(one, Notice) for one in warnings or ()) and (notices := list_views(warnings or ())):
+        value = {**value, "Notices": notices}
     return Response(status, _json.encode(value) + b"\n", (("Content-Type", "application/json"),))
 
 
@@ -77,6 +92,7 @@ class HttpError(UserError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.http_status = status
+        self.general_cause = {400: Cause.INVALID, 403: Cause.DENIED, 404: Cause.NOT_FOUND}.get(status, "")
 
 
 def error_response(err: SwarmError) -> Response:
@@ -87,6 +103,8 @@ def error_response(err: SwarmError) -> Response:
         text = f"rpc error: code = {err.code} desc = {text}"
     path = err.path if isinstance(err, InvalidSpec) else ""
     details = {"path": path, "cause": err.cause_code, "conflicts": err.conflicts}
+    if get_syntax().reads_codes:
+        details |= {"cause": err.refusal_code, "remedies": err.remedies}
     extras = {key: value for key, value in details.items() if value}
     return json_response({"message": text, **extras}, err.http_status)
 

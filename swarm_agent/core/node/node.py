@@ -26,6 +26,7 @@ from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.node.runner import LifecycleRunner
 from swarm_agent.core.node.state import NodeStateFiles, begin, forget, repair_files
 from swarm_agent.core.node.stored_member import StoredMember
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.core.system import slowness
@@ -166,7 +167,7 @@ class LocalNode:
         left_s = began + JOIN_WAIT_S * slowness.get_factor() - asyncio.get_running_loop().time()
         await self._life.until(lambda: _has_joined(member) or self.member is not member, left_s)
         if self.member is not member or not _has_joined(member):
-            raise PlainUnavailable(JOIN_TIMEOUT)
+            raise PlainUnavailable(JOIN_TIMEOUT).with_cause(Cause.JOIN_CONTINUES)
         return warnings
 
     async def _become(self, event: Event, plan: Callable[[], Any]) -> LocalMember:

@@ -10,6 +10,7 @@ from typing import Final, Literal, Self
 import msgspec
 
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.remedies import AnyRemedy
 
 UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeError, RecursionError)
 """What msgspec raises for bytes that are not what they should be, such as text that is not UTF-8."""
@@ -35,14 +36,20 @@ class SwarmError(Exception):
     http_status = 500
     code = "Unknown"  # the gRPC status name; Docker's clients match on it
     cause_code: str = ""  # a ``Cause``, for errors that a client handles specially
+    general_cause: str = ""  # of a refusal that has neither that nor conflicts
     conflicts: tuple[Conflict, ...] = ()  # all causes of the error, or none
+    remedies: tuple[AnyRemedy, ...] = ()  # those that the message offers
+
+    @property
+    def refusal_code(self) -> str:
+        return self.cause_code or (self.conflicts[0].reason if self.conflicts else self.general_cause)
 
     def with_conflicts(self, *conflicts: Conflict) -> Self:
         self.conflicts = conflicts
         return self
 
-    def with_cause(self, code: str) -> Self:
-        self.cause_code = code
+    def with_cause(self, code: str, *remedies: AnyRemedy) -> Self:
+        self.cause_code, self.remedies = code, remedies
         return self
 
 
@@ -51,6 +58,7 @@ class UserError(SwarmError):
 
     http_status = 400
     code = "InvalidArgument"
+    general_cause = Cause.INVALID
 
 
 class InvalidSpec(UserError):
@@ -73,6 +81,7 @@ class FailedPrecondition(UserError):
     """The request is valid but not possible in the current state."""
 
     code = "FailedPrecondition"
+    general_cause = Cause.NOT_POSSIBLE
 
 
 class ReleaseTooOld(FailedPrecondition):
@@ -82,16 +91,19 @@ class ReleaseTooOld(FailedPrecondition):
 class NotFound(UserError):
     http_status = 404
     code = "NotFound"
+    general_cause = Cause.NOT_FOUND
 
 
 class AlreadyExists(UserError):
     http_status = 409
     code = "AlreadyExists"
+    general_cause = Cause.EXISTS
 
 
 class PermissionDenied(UserError):
     http_status = 403
     code = "PermissionDenied"
+    general_cause = Cause.DENIED
 
 
 class NodeRemoved(PermissionDenied):
@@ -108,6 +120,7 @@ class Unimplemented(UserError):
 
     http_status = 501
     code = "Unimplemented"
+    general_cause = Cause.UNSUPPORTED
 
 
 class Unavailable(SwarmError):

@@ -404,6 +404,7 @@ class Order(msgspec.Struct, frozen=True):
     account: str = ""  # as in ``DeploymentAuthor``
     key: WriteKey | None = None  # level 15
     force: bool = False  # it may interrupt protected work
+    syntax: str = ""  # the client's, for remedies
 
 
 class CommandReply(msgspec.Struct, frozen=True):

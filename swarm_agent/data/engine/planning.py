@@ -14,7 +14,9 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
@@ -137,12 +139,12 @@ class OperationPlanner:
         if rehearsal.is_production_node(self.view, volume.owner):
             raise FailedPrecondition(
                 f"volume {volume.id} is on the production host {volume.hostname}, which this rehearsal "
-                "does not affect. Leave that host running, and pass --force"
-            )
+                f"does not affect. Leave that host running, and {FORCE}"
+            ).with_cause(Cause.MAY_BE_WRITING, FORCE)
         raise FailedPrecondition(
             f"a task may still be writing to volume {volume.id} on {volume.hostname}. That node is "
-            "down, but its tasks may not have stopped. Make sure that the host is off, then pass --force"
-        )
+            f"down, but its tasks may not have stopped. Make sure that the host is off, then {FORCE}"
+        ).with_cause(Cause.MAY_BE_WRITING, FORCE)
 
 
 def classify_existing(volume: ManagedVolume, target: Node) -> str:

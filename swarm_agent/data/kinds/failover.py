@@ -19,7 +19,9 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
@@ -56,10 +58,10 @@ def plan_failover(
     loss = writes.estimate_loss(view, volume, standby, planner.now)
     if loss > max_loss:
         stated = duration_text(writes.forecast_loss(view, volume, standby, planner.now))
+        remedy = SetOption("accept_loss", stated)
         raise FailedPrecondition(
-            f"the standby on {target.description.hostname} may lack {stated} of writes: "
-            f"confirm with --accept-loss {stated}"
-        )
+            f"the standby on {target.description.hostname} may lack {stated} of writes: to confirm, {remedy}"
+        ).with_cause(Cause.DELETES_DATA, remedy)
     for member in unit:
         planner.check_fenced(member, force=force)
     emptied = followers.list_emptied(view, volume)

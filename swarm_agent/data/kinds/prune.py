@@ -11,7 +11,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.store import View
@@ -40,8 +42,8 @@ def plan_prune(
             f"{copy.name or 'a snapshot'} on {managed.get_hostname(view, copy.node_id)}" for copy in copies
         )
         raise FailedPrecondition(
-            f"{names} may have data that the current copy lacks: pass --force to delete it"
-        )
+            f"{names} may have data that the current copy lacks: {FORCE} to delete it"
+        ).with_cause(Cause.DELETES_DATA, FORCE)
     return begin_on_each(planner, PRUNE, volume, [copy.node_id for copy in pruned], force=force)
 
 

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.store import View
@@ -23,11 +25,13 @@ def plan_removal(planner: OperationPlanner, volume: ManagedVolume, *, force: boo
     users = [user.name for user in data_map.list_users(planner.view, volume.id)]
     users = users or [task.name for task in managed.list_tasks(planner.view, volume)]
     if users:
-        raise FailedPrecondition(f"volume {volume.id} is in use by {', '.join(users)}")
+        raise FailedPrecondition(f"volume {volume.id} is in use by {', '.join(users)}").with_cause(
+            Cause.IN_USE
+        )
     if not force:
         raise FailedPrecondition(
-            f"this deletes volume {volume.id} with its standbys and kept copies: pass --force"
-        )
+            f"this deletes volume {volume.id} with its standbys and kept copies: {FORCE}"
+        ).with_cause(Cause.DELETES_DATA, FORCE)
     others = {copy.node_id for copy in volume.copies} | {standby.node_id for standby in volume.standbys}
     nodes = [*sorted(others - {volume.owner}), volume.owner]
     begun = prune.begin_on_each(planner, REMOVE, volume, nodes, force=True)

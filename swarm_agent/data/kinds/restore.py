@@ -17,9 +17,11 @@ from msgspec.structs import replace
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.stored.host_name_records import limit_host_names
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
@@ -69,7 +71,8 @@ def plan_restore(
     for member in wanted:
         volume, target = _load(planner, member, target, "restic")
         if not force and (warning := managed.find_last_standbys(planner.view, volume)):
-            raise FailedPrecondition(f"{warning}, or pass --force to restore the backup instead")
+            refusal = FailedPrecondition(f"{warning}, or {FORCE} to restore the backup instead")
+            raise refusal.with_cause(Cause.DELETES_DATA, FORCE)
         _check_restorable(planner, volume, target, wanted, force=force)
         placed.append((volume, target))
     return [

@@ -8,6 +8,7 @@ from swarm_agent.access.policy.permissions import SHARED_VOLUMES
 from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.server_data import list_service_data
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, PermissionDenied
 from swarm_agent.core.objects.image_facts import ImageFacts
@@ -15,6 +16,7 @@ from swarm_agent.core.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, 
 from swarm_agent.core.objects.labels.host_paths import BACKUP
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import PREFIX, TARGET_LABEL, VolumePolicy
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
@@ -63,7 +65,7 @@ def check_service(view: View, service: Service) -> None:
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, but a "
                 f"volume with the labels {PREFIX}* may have only one. Mount it read-only in the other "
                 "service"
-            )
+            ).with_cause(Cause.SECOND_WRITER)
     for name in sorted(written) if groups.is_moving(policy) or groups.is_in_use(view) else ():
         _check_writers(view, service, slots, name)
     other_stacks.check_service(view, service, slots)
@@ -76,8 +78,8 @@ def check_node_removal(view: View, removal: NodeRemoval) -> None:
         raise FailedPrecondition(
             f"node {removal.node.description.hostname} has the only current copy of volume "
             f"{', '.join(volume.id for volume in owned)}. First move the volume, fail it over, or restore "
-            "it with swarmctl stack restore STACK --lost. To give up the data instead, pass --force"
-        )
+            f"it with swarmctl stack restore STACK --lost. To give up the data instead, {FORCE}"
+        ).with_cause(Cause.LEAVES_DATA, FORCE)
 
 
 def is_placed(service: Service) -> bool:
@@ -166,7 +168,7 @@ def _check_one_server(
         raise InvalidSpec(
             f"{writer} and {service.spec.name} would run two database servers on volume {name}, which "
             "corrupts it: give each its own volume"
-        )
+        ).with_cause(Cause.SECOND_WRITER)
 
 
 def _find_second_server(

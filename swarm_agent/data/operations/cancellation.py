@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.data.engine import operations
 from swarm_agent.data.engine.planning import OperationPlanner
@@ -28,6 +29,6 @@ def plan_cancellation(planner: OperationPlanner, name: str, *, force: bool) -> l
             host = managed.get_hostname(view, working or operation.target)
             raise FailedPrecondition(
                 f"node {host} is replacing the data of volume {name}: "
-                "wait, or pass --force if it is down or has reported an error"
+                f"wait, or {FORCE} if it is down or has reported an error"
             )
     return [operations.update(volume, replace(operation, error=operations.CANCELLED))]

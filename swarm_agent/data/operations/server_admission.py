@@ -9,6 +9,7 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.scheduler.start_order import START_FIRST, get_stated_order
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.directories import (
     OWN_VOLUME,
     ServerDirectory,
@@ -36,7 +37,8 @@ def check_service(view: View, change: DeclaredService) -> None:
     if is_same and before is not None and _count(view, service) <= _count(view, before):
         return
     if problem := _find_problem(view, service):
-        raise FailedPrecondition(f"service {service.spec.name} cannot start: {problem}")
+        refusal = FailedPrecondition(f"service {service.spec.name} cannot start: {problem}")
+        raise refusal.with_cause(Cause.SECOND_WRITER)
 
 
 def list_warnings(view: View, accepted: AcceptedService) -> list[str]:

@@ -8,6 +8,7 @@ from swarm_agent.access.policy.references import is_usable, list_certificates
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.names import meant
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels import htpasswd
 from swarm_agent.core.objects.labels.http_routes import ANY_HOST, list_secrets
@@ -70,7 +71,8 @@ def check_dns_secret_unused(view: View, removal: SecretRemoval) -> None:
     if provider is None or not isinstance(owner, Secret) or find_policy(view, owner.spec.labels):
         return
     if provider.secret.lower() == (owner.spec.name or "").lower():
-        raise InvalidSpec(f"secret '{owner.spec.name}' is in use by DNS provider {provider.name}")
+        refusal = InvalidSpec(f"secret '{owner.spec.name}' is in use by DNS provider {provider.name}")
+        raise refusal.with_cause(Cause.IN_USE)
 
 
 def check_new_version(view: View, version: Content) -> None:

@@ -24,6 +24,7 @@ from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.errors import (
     AlreadyExists,
@@ -34,6 +35,7 @@ from swarm_agent.core.objects.errors import (
 )
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import PREFIX, options
+from swarm_agent.core.objects.remedies import PRUNE
 from swarm_agent.core.objects.spec import contents, driver_options, stack_checks
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.objects.spec.specs import (
@@ -190,9 +192,11 @@ class _StackWriter:
             holder = self.view.services.get(error.holder)
             name = (holder.spec.name or "") if holder else ""
             if holder and holder.spec.labels.get(STACK_LABEL) == self._name and name.lower() not in wanted:
-                advice = "that service is no longer in the stack's files, so remove it with --prune"
                 if any(one.name == name for one in held):
                     advice = "that service is held back, so deploy both together"
+                else:
+                    advice = f"that service is no longer in the stack's files, so {PRUNE} to remove it"
+                    error.with_cause(Cause.IN_USE, PRUNE)
                 error.args = (f"{error.conflict}: {advice}",)
             raise
 

@@ -21,6 +21,7 @@ from swarm_agent.core.control.changes import AcceptedRemoval, AcceptedService, D
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.errors import (
     Conflict,
@@ -32,6 +33,7 @@ from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.notices import with_code
 from swarm_agent.core.objects.spec import stack_checks
 from swarm_agent.core.objects.spec.specs import (
     STEP_LABEL,
@@ -137,7 +139,7 @@ def plan_rollback(
     """Return the plan, or raise its refusal. An automatic one is recorded even if it changes no service."""
     draft = draft_rollback(backend, stack.id, restoration, message, is_automatic=is_automatic)
     for service, revision in () if is_automatic else draft.services:
-        service_rows.check_data_kept(draft.view, service, revision)
+        service_rows.check_rollback_keeps_data(draft.view, service, revision)
     warnings = [*draft.warnings, *restoration.warnings, *_warn_of_services(backend, draft)]
     warnings += (
         f"service {service.spec.name} {wanted}, and the rollback will not change that"
@@ -175,7 +177,7 @@ def describe(
     stores = describe_stores(draft.view, draft.name, now, images)
     return {
         "Changes": [{**change, **placements.get(change.get("ID", ""), {})} for change in draft.changes],
-        "Warnings": list(dict.fromkeys(plan.warnings)),
+        "Warnings": with_code(Cause.NOTE, dict.fromkeys(plan.warnings)),
         "Deployment": plan.number,
         **({} if plan.retried is None else {"Retried": sorted(s.spec.name or "" for s in plan.retried)}),
         **({} if plan.held is None else {"HeldBack": plan.held}),

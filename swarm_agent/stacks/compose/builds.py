@@ -17,6 +17,7 @@ from collections.abc import Mapping
 import msgspec
 
 from swarm_agent.core.objects.images import UPLOAD_DOMAIN, complete_image, is_uploaded, parse_image
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.stacks.compose.containers import read_ulimits
 from swarm_agent.stacks.compose.fields import ComposeFields
@@ -109,7 +110,7 @@ def _decide_build(key: str, service: ComposeFields, names: StackNames, image: st
             service.note("build", f"no registry offers {image}, so the service is built from now on")
             return True
         reading.buildable.add(image)
-    service.note("build", f"the service pulls {image}: to build it instead, deploy with --build")
+    service.note("build", f"the service pulls {image}: to build it instead, {SetOption('build')}")
     return False
 
 

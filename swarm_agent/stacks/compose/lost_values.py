@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.remedies import SetOption, get_syntax
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import parse_part
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL, ProjectInputs, ServiceSpec
@@ -35,11 +36,6 @@ from swarm_agent.stacks.compose.stack import BadProject, Project, read_stack
 ENV_FILE = ".env"
 _MARKER = re.compile(r"/?unset[0-9]+marker")
 _MAX_READS = 24  # defaults often are numbers or ports, and each error may hide the next
-_ADVICE = (
-    f"set the variables, or restore the file that has them. Ansible reads {ENV_FILE} only with env_files: "
-    f"[{ENV_FILE}]. To deploy without their values, use --allow-empty {ENV_FILE} (allow_empty: [{ENV_FILE}] "
-    "in Ansible)"
-)
 _Field = tuple[str, ...]  # its keys in a Compose file
 _Values = dict[_Field, str]
 
@@ -175,7 +171,7 @@ def record_inputs(project: Project, previous: ProjectInputs | None) -> ProjectIn
 
 def _refuse(remarks: list[Remark]) -> None:
     if remarks:
-        raise BadProject((*remarks, replace(remarks[0], path="", text=_ADVICE)))
+        raise BadProject((*remarks, replace(remarks[0], path="", text=_format_advice())))
 
 
 def _format_unset(names: list[str]) -> str:
@@ -288,3 +284,11 @@ def _matches(deployed: str, pattern: str) -> bool:
         if not found:
             return False
     return True
+
+
+def _format_advice() -> str:
+    hint = f" Ansible reads {ENV_FILE} only with env_files: [{ENV_FILE}]." * get_syntax().is_ansible
+    return (
+        f"set the variables, or restore the file that has them.{hint} To deploy without their values, "
+        f"{SetOption('allow_empty', (ENV_FILE,))}"
+    )

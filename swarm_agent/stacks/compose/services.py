@@ -6,6 +6,7 @@ import msgspec
 
 from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec.specs import (
     IMAGE_LABEL,
     DriverSpec,
@@ -107,7 +108,7 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
     if policy != "always" and not (is_recommended and is_built and policy in NEVER_PULLED):
         given.ignore(
             pull_policy="images are pulled as with `always`, except those of databases; to build one, "
-            "deploy with --build"
+            f"{SetOption('build')}"
         )
     if given.texts("volumes_from"):
         given.error(

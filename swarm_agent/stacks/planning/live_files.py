@@ -12,10 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.data_surveys import DataQuery, DataReport, SeedTarget
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.objects.remedies import SetOption, get_syntax
 from swarm_agent.core.objects.spec import defaults, project_files
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.spec.project_files import (
@@ -58,8 +60,9 @@ class LiveFiles(NamedTuple):
     def refuse_replacing(self) -> None:
         """Raise if a service's changes may be lost. Nodes delete only files that no service has changed."""
         if any(one["Action"] in ("replaced", "unchecked") for one in self.files):
-            advice = "nothing was changed: to replace these files, use --yes (replace_files: true in Ansible)"
-            raise FailedPrecondition("\n".join([*self.causes, advice]))
+            remedy = SetOption("replace_files", flag="--yes")
+            lines = [*self.causes, f"nothing was changed: to replace these files, {remedy}"]
+            raise FailedPrecondition("\n".join(lines)).with_cause(Cause.DELETES_DATA, remedy)
 
 
 class _VolumeChange(NamedTuple):
@@ -233,7 +236,8 @@ def _describe(
         found.warnings.append(f"cannot check what the service has written to {place}: {reason}")
     for fate, paths in sorted(names.items()):
         more = len(paths) - MAX_NAMED
-        rest = f" and {more} more (--verbose lists all, as does --diff in Ansible)" if more > 0 else ""
+        flag = "--diff" if get_syntax().is_ansible else "--verbose"
+        rest = f" and {more} more ({flag} lists all)" if more > 0 else ""
         found.warnings.append(
             f"this change {_EFFECTS[fate]}, in {place}: {', '.join(paths[:MAX_NAMED])}{rest}"
         )

@@ -11,8 +11,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.server_data import may_be_server
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
+from swarm_agent.core.objects.notices import Notice
+from swarm_agent.core.objects.remedies import PRUNE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.stacks.planning.successors import get_repository
@@ -24,7 +27,7 @@ def check_second_writers(
     dropped: Collection[ServiceSpec], added: Sequence[ServiceSpec]
 ) -> dict[str, list[Conflict]]:
     """Return the warnings, each with its conflicts. Raises FailedPrecondition."""
-    warnings = {}
+    warnings: dict[str, list[Conflict]] = {}
     for spec, old, found in list_second_writers(dropped, added):
         is_same_program = get_repository(spec) == get_repository(old)
         if not (names := [name for name in found if is_same_program or not name.startswith("/")]):
@@ -32,16 +35,20 @@ def check_second_writers(
         shared = ", ".join(names)
         conflicts = [Conflict("second_writer", "data", name, old.name or "") for name in names]
         if _is_refused(spec, old):
-            raise FailedPrecondition(
-                f"service {spec.name} would be a second writer: {shared} is already in use by service "
-                f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
-                f"Otherwise give {spec.name} a volume of its own"
-            ).with_conflicts(*conflicts)
+            raise (
+                FailedPrecondition(
+                    f"service {spec.name} would be a second writer: {shared} is already in use by service "
+                    f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
+                    f"Otherwise give {spec.name} a volume of its own"
+                )
+                .with_conflicts(*conflicts)
+                .with_cause(Cause.SECOND_WRITER, PRUNE)
+            )
         warning = (
             f"service {spec.name} shares {shared} with service {old.name}, which is not in these files "
             f"and keeps running. {_describe_pruning(old, dropped)}"
         )
-        warnings[warning] = conflicts
+        warnings[Notice(warning, Cause.SECOND_WRITER, PRUNE)] = conflicts
     return warnings
 
 
@@ -72,7 +79,7 @@ def _is_refused(spec: ServiceSpec, old: ServiceSpec) -> bool:
 def _describe_pruning(old: ServiceSpec, dropped: Collection[ServiceSpec]) -> str:
     others = sorted(one.name or "" for one in dropped if one is not old)
     also = f", which also removes {', '.join(others)}" if others else ""
-    return f"If it replaces {old.name}, deploy with --prune{also}"
+    return f"If it replaces {old.name}, {PRUNE}{also}"
 
 
 def _is_running(spec: ServiceSpec) -> bool:

@@ -14,6 +14,7 @@ from swarm_agent.core.control import names
 from swarm_agent.core.control.scheduler.start_order import STOP_FIRST, choose_order
 from swarm_agent.core.objects.labels import http_routes
 from swarm_agent.core.objects.labels.options import PREFIX, options
+from swarm_agent.core.objects.notices import with_prefix
 from swarm_agent.core.objects.spec import defaults, driver_options, without_effect
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
@@ -47,7 +48,8 @@ def list_unmet(view: View, stack: StackSpec) -> list[str]:
 
 def name_service(spec: ServiceSpec, warnings: Iterable[str]) -> list[str]:
     """Begin those warnings with the service's name that lack it."""
-    return [text if (spec.name or "") in text else f"service {spec.name}: {text}" for text in warnings]
+    name = spec.name or ""
+    return [text if name in text else with_prefix(f"service {name}: ", text) for text in warnings]
 
 
 def _list_in_service(view: View, service: Service, declared: set[str]) -> Iterator[str]:

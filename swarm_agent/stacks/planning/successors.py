@@ -10,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterator, Sequence
 
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
+from swarm_agent.core.objects.remedies import PRUNE, AnyRemedy, DropService, MountVolume
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 
 
 def check_successors(
@@ -21,8 +23,7 @@ def check_successors(
 ) -> None:
     """Raise if a service would get a new kept volume at the path of one that its stack stops mounting."""
     for spec, old, volumes in list_empty_starts(deployed, wanted, unread):
-        conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in sorted(volumes))
-        raise FailedPrecondition(_describe_refusal(spec, old, volumes)).with_conflicts(*conflicts)
+        raise build_refusal(spec, old, volumes)
 
 
 def list_empty_starts(
@@ -60,16 +61,23 @@ def get_repository(spec: ServiceSpec) -> tuple[str, str]:
     return folder, name.partition(":")[0]
 
 
-def _describe_refusal(spec: ServiceSpec, old: ServiceSpec, volumes: dict[str, str]) -> str:
-    mounts = ", ".join(f'a volume with name: "{name}" at {path}' for path, name in volumes.items())
+def build_refusal(spec: ServiceSpec, old: ServiceSpec, volumes: dict[str, str]) -> FailedPrecondition:
+    """``volumes``: those that ``spec`` should mount, by path."""
+    stack, paths = spec.labels.get(STACK_LABEL, ""), ", ".join(volumes)
+    keeping: list[AnyRemedy] = [
+        MountVolume(spec.name or "", one, path, stack) for path, one in volumes.items()
+    ]
+    removal = DropService(old.name or "", old.labels.get(STACK_LABEL, ""))
     if spec.name == old.name:
-        return (
-            f"service {spec.name} would start without its data in {', '.join(volumes)}. To keep the data, "
-            f"mount {mounts}. To start empty or to change its mode, first run docker service rm {old.name}"
-        )
-    return (
-        f"service {spec.name} would start without the data in {', '.join(volumes)}. That data belongs to "
-        f"{old.name}, which is no longer in the stack's files. To keep the data, mount {mounts}, and deploy "
-        "with --prune. To start empty, mount a new named volume there, or first run docker service rm "
-        f"{old.name}"
+        cause, empty = f"its data in {paths}", f" or to change its mode, {removal}"
+    else:
+        gone = "no longer in the stack's files" if stack else "being removed"
+        cause = f"the data in {paths}. That data belongs to {old.name}, which is {gone}"
+        empty = f", mount a new named volume there, or {removal}"
+        keeping += [PRUNE] if stack else []
+    refusal = FailedPrecondition(
+        f"service {spec.name} would start without {cause}. To keep the data, "
+        f"{', and '.join(map(str, keeping))}. To start empty{empty}"
     )
+    conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in sorted(volumes))
+    return refusal.with_conflicts(*conflicts).with_cause(Cause.EMPTY_START, *keeping, removal)

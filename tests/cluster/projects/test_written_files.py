@@ -63,7 +63,7 @@ def test_live_files_return_with_a_rollback_and_stay_as_data(tmp_path):
 
         shop.check_out("test2")
         (shop.folder / "data/photo").unlink()
-        assert "use --yes" in shop.deploy(code=2)
+        assert "pass --yes" in shop.deploy(code=2)
         warnings = shop.deploy("--yes")
         assert "cannot check" not in warnings
         assert all(f": {path}\n" in warnings for path in ("/data/db.json", "/data/photo", "/acme.json"))

@@ -19,7 +19,7 @@ from tests.lib.fake_engine import Container
 
 UPDATE_S = FIRST_START_S + 20
 COPY_S = 2
-_CONFIRMATION = re.compile(rf"label '?{LEAVE_DATA}=([\w/,-]+)")
+_CONFIRMATION = re.compile(rf'{LEAVE_DATA}(?:=|: ")([\w/,-]+)')
 _COPY = re.compile(r"`((?:docker run|sudo sh) [^`]*)` on (\w+)")
 
 

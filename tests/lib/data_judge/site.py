@@ -113,10 +113,12 @@ class JudgedSite:
             self.sim.run(self.cluster.set_node(host, Availability=availability))
             self.drained = host if availability == "drain" else ""
 
-    def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
+    def exchange(self, method: str, target: str, body: bytes | None, syntax: str = "") -> tuple[int, bytes]:
         names = (name for name in self.list_managers() if name not in (self.leaving, self.impaired))
         process = self.cluster[next(names)].process
-        head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
+        head = h11.Request(
+            method=method, target=target, headers=[("Host", "swarm"), ("Swarm-Client", syntax)]
+        )
         return self.sim.run(process.run(_serve(process.daemon, Request(head, None, body or b""))))
 
     def call(self, method: str, target: str, body: Json | None = None):

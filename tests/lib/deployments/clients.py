@@ -146,8 +146,8 @@ class Swarmctl:
     def connect(self, open_socket: Callable[[Any], None] | None = None) -> Iterator[None]:
         """Replace the clients' clocks, and their sockets or, without ``open_socket``, all their HTTP."""
 
-        def exchange(method: str, target: str, body: bytes | None) -> tuple[Any, bytes]:
-            status, content = self.swarm.exchange(method, target, body)
+        def exchange(method: str, target: str, body: bytes | None, headers: Json) -> tuple[Any, bytes]:
+            status, content = self.swarm.exchange(method, target, body, headers.get("Swarm-Client", ""))
             return SimpleNamespace(status=status, getheader=lambda _name: None), content
 
         replaced = {
@@ -159,8 +159,10 @@ class Swarmctl:
         }
         if open_socket is None:
             replaced |= {
-                "swarm_agent.cli.client.send_request": lambda _, line, body, *_a, **_k: exchange(*line, body),
-                f"{PLUGINS}.module_utils._client.Client.exchange": lambda _, *request: exchange(*request[:3]),
+                "swarm_agent.cli.client.send_request": lambda _, line, *rest, **_k: exchange(
+                    *line, *rest[:2]
+                ),
+                f"{PLUGINS}.module_utils._client.Client.exchange": lambda _, *request: exchange(*request),
             }
         else:
             names = (

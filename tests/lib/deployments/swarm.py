@@ -170,10 +170,10 @@ class Swarm:
         }
         return counts.get(place, 0) if place else sum(counts.values())
 
-    def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
-        return self.run(self._exchange(method, target, body or b""))
+    def exchange(self, method: str, target: str, body: bytes | None, syntax: str = "") -> tuple[int, bytes]:
+        return self.run(self._exchange(method, target, body or b"", syntax))
 
-    async def _exchange(self, method: str, target: str, body: bytes) -> tuple[int, bytes]:
+    async def _exchange(self, method: str, target: str, body: bytes, syntax: str) -> tuple[int, bytes]:
         if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
             # The simulated API passes no raw streams to engines.
             host = next((one for one in self.cluster.hosts.values() if one.node_id == match[1]), None)
@@ -182,7 +182,9 @@ class Swarm:
             response = await host.engine.answer("GET", "/containers/json", {"all": "1"}, None)
             return response.status, response.body
         process = (await self.cluster.any_leader()).process
-        head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
+        head = h11.Request(
+            method=method, target=target, headers=[("Host", "swarm"), ("Swarm-Client", syntax)]
+        )
         return await process.run(_serve(process.daemon, Request(head, None, body)))
 
     def call(self, method: str, target: str, body: Any = None) -> Any:

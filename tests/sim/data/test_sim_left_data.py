@@ -289,7 +289,7 @@ def test_module_refuses_in_advance(site, edit):
     before = site.cluster.service("shop_db").spec
     for check in (True, False):
         result = site.apply(**edit, check=check)
-        assert (result.get("failed"), f"{LABEL}=old" in result["msg"]) == (True, True)
+        assert (result.get("failed"), f'{LABEL}: "old"' in result["msg"]) == (True, True)
     assert site.cluster.service("shop_db").spec == before
     assert site.apply(**edit, labels={LABEL: "old"})["changed"]
     assert not site.apply(**edit, labels={LABEL: "old"})["changed"]
@@ -304,7 +304,7 @@ def test_list_of_services_refuses_in_advance(site):
     apply("old")
     site.write()
     for check in (True, False):
-        assert f"{LABEL}=old" in apply("typo", check=check)["msg"]
+        assert f'{LABEL}: "old"' in apply("typo", check=check)["msg"]
     assert (site.hold, site.read(), apply("old")["changed"]) == ("", ["rows"], False)
 
 
@@ -351,7 +351,9 @@ def test_clients_fail_with_the_message_if_they_cannot_read_the_image(site):
 def test_stack_returns_to_its_data_after_a_confirmed_change_fails(site):
     site.deploy("old", "web:1")
     site.write()
-    assert f"{LABEL}=shop_old" in site.project.run("plan --resolve-image never").err + site.deploy("new").err
+    assert (
+        f'{LABEL}: "shop_old"' in site.project.run("plan --resolve-image never").err + site.deploy("new").err
+    )
     for _ in range(2):
         assert site.deploy("new", "short:1", "shop_old", "--rollback-on-failure").code != 0
         site.sleep(20)

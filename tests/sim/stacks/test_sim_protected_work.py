@@ -117,7 +117,7 @@ def test_commands_that_cannot_wait_are_refused_also_in_dry_runs(project):
         for path in ("/services/shop_migrate", "/services/shop_db", "/swarm-agent/stacks/shop"):
             message = refuse(project, "DELETE", prefix + path)
             assert first.rpartition(".")[2][:12] in message
-    assert "swarmctl with --force" in message
+    assert "force the change: first run docker service update" in message
     assert "--label-add swarm-agent.interruptible=true shop_migrate" in message
     project.write({"db": DB})
     for line in ("stop shop_migrate", "stop shop_db --dry-run", "stack rm shop", f"{DEPLOY} --prune"):

@@ -32,6 +32,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response, error_res
 from swarm_agent.core.objects import commands
 from swarm_agent.core.objects.commands import AnyCommand
 from swarm_agent.core.objects.errors import NotLeading, SwarmError
+from swarm_agent.core.objects.remedies import get_syntax, use_syntax
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity
 from swarm_agent.core.objects.stored.receipt_records import WriteKey
 from swarm_agent.core.objects.stored.records import Config, Secret
@@ -139,7 +140,8 @@ async def _send(
     host = own.description.hostname if own is not None else backend.node_id
     is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
     account = await find_account(client) if is_deployment else ""
-    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}", key, force)
+    by, account = f"{client} on {host}", account and f"{account} on {host}"
+    order = Order(command, by, credential, account, key, force, get_syntax())
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader
             return await _carry_out(backend, order)
@@ -164,11 +166,12 @@ async def serve(backend: Backend, order: Order) -> CommandReply:
     Raises:
         NotLeading: nothing was done.
     """
-    try:
-        backend.cluster_events()
-        answer = await _carry_out(backend, order)
-    except NotLeading:
-        raise
-    except SwarmError as err:
-        answer = error_response(err)
+    with use_syntax(order.syntax):
+        try:
+            backend.cluster_events()
+            answer = await _carry_out(backend, order)
+        except NotLeading:
+            raise
+        except SwarmError as err:
+            answer = error_response(err)
     return CommandReply(answer.status, answer.headers, answer.body)

@@ -26,7 +26,9 @@ from swarm_agent.core.control.changes import (
     ServiceTransition,
 )
 from swarm_agent.core.http.server import Response
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import UserError
+from swarm_agent.core.objects.notices import with_code
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
 from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.records import Config, Content, Network, Node, Secret, Service
@@ -106,8 +108,8 @@ class Admission:
     guards: tuple[Callable[[View, tuple[Group, ...]], tuple[Group, ...]], ...]
     """These may refuse, or add writes that fail with a concurrent change. Dry runs and plans skip them."""
 
-    warnings: tuple[Rule[list[str]], ...]
-    """About an ``AcceptedChange``. They follow the core's own."""
+    warnings: tuple[tuple[Cause, Rule[list[str]]], ...]
+    """About an ``AcceptedChange``, each with the code of those that have none. They follow the core's own."""
 
     def check(self, view: View, change: CheckedChange) -> None:
         with self.check_around(view, change):
@@ -125,7 +127,9 @@ class Admission:
                 rule.apply(view, change)
 
     def list_warnings(self, view: View, change: AcceptedChange) -> list[str]:
-        return [text for rule in self.warnings for text in rule.apply(view, change) or ()]
+        return [
+            one for code, rule in self.warnings for one in with_code(code, rule.apply(view, change) or ())
+        ]
 
     @contextlib.contextmanager
     def prefer_violations(self, view: View, row: Service | Network) -> Iterator[None]:

@@ -38,6 +38,8 @@ from swarm_agent.core.objects.commands import (
 )
 from swarm_agent.core.objects.errors import FailedPrecondition, PermissionDenied
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.notices import list_views, with_code
+from swarm_agent.core.objects.remedies import FORCE, ClientSyntax, get_syntax
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.service_control import ControlServices
@@ -82,7 +84,8 @@ class InterruptionGuard:
                 )
             found = [one for one in every if not self._forces(one.work)]
             if refused := next((one for one in found if not one.can_wait), None):
-                raise FailedPrecondition(_format_refusal(view, refused)).with_cause(Cause.WORK_IN_PROGRESS)
+                refusal = FailedPrecondition(_format_refusal(view, refused))
+                raise refusal.with_cause(Cause.WORK_IN_PROGRESS, FORCE)
             by_service = {one.work.task.service_id: one for one in found}
             self._warnings += (protection.describe_wait(view, one.work) for one in by_service.values())
             forced = [one.work for one in every if self._forces(one.work)]
@@ -113,7 +116,8 @@ class InterruptionGuard:
 
     def add_warnings(self, response: Response) -> Response:
         """Return the response with the work that the command's latest writes wait for or interrupt."""
-        return add_warnings(response, [*self._warnings, *self._interrupted.values()])
+        warnings = [*self._warnings, *self._interrupted.values()]
+        return add_warnings(response, with_code(Cause.WORK_IN_PROGRESS, warnings))
 
 
 def add_warnings(response: Response, warnings: Sequence[str]) -> Response:
@@ -122,6 +126,8 @@ def add_warnings(response: Response, warnings: Sequence[str]) -> Response:
         return response
     body = msgspec.json.decode(response.body)
     body["Warnings"] = [*(body.get("Warnings") or ()), *warnings]
+    if "Notices" in body:
+        body["Notices"] += list_views(warnings)
     return json_response(body, response.status)
 
 
@@ -235,8 +241,8 @@ def _end_protection(view: View, group: Group, found: list[ProtectedWork], now: i
 
 def _format_refusal(view: View, found: Interruption) -> str:
     harm = f"and it depends on {found.needed}" if found.needed else "and this change would interrupt it"
+    option = "" if get_syntax() is ClientSyntax.DOCKER else f"{FORCE}, or "  # its --force means a restart
     return (
         f"{protection.describe_work(view, found.work)}, {harm}. Wait until that has ended, or force the "
-        "change: use swarmctl with --force, a module with force: true, or first run "
-        f"{protection.format_permission(view, found.work)}"
+        f"change: {option}first run {protection.format_permission(view, found.work)}"
     )

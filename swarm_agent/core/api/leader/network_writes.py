@@ -14,6 +14,7 @@ from swarm_agent.core.api.leader.writes import mark_resumable, must_be_free, set
 from swarm_agent.core.api.resolve import resolve_as_docker, the_cluster
 from swarm_agent.core.control import subnets
 from swarm_agent.core.http.server import HttpError, Response, json_response
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
 from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels import encryption
@@ -110,17 +111,17 @@ def removal(view: View, id_: str) -> list[Put | Delete]:
         revision = view.revisions.get(service.revision_id)
         if revision is not None and network.id in revision.networks:
             user = describe_outsider(view, network.spec.labels, service) or f"service {service.id}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}")
+            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
     for task in view.tasks.all():
         owner = view.services.get(task.service_id)
         live = not task.status.state.terminal
         if owner is not None and live and any(a.network_id == network.id for a in task.networks):
             user = describe_outsider(view, network.spec.labels, owner) or f"task {task.id}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}")
+            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
     for attachment in view.attachments.all():
         if attachment.state != "reclaimable" and any(p.network_id == network.id for p in attachment.networks):
             user = "a container" if find_policy(view, network.spec.labels) else f"container {attachment.name}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}")
+            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
     return [Delete("network", network.id, network.version)]
 
 

@@ -11,6 +11,7 @@ from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.node_removal import list_removal
 from swarm_agent.core.control.tasks import runs_under_lease
 from swarm_agent.core.http.server import Response
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import RemoveNode, UpdateNode
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import FailedPrecondition, NotLeading
@@ -125,4 +126,4 @@ def _may_be_forgotten(backend: Leader, node: Node) -> None:
                 f"node {node.id} may still run {what}. Shut the node down, or let it stop the task. Try "
                 f"again once the task has ended, which is at most {fence_s:g} s after the last contact with "
                 "the node"
-            )
+            ).with_cause(Cause.MAY_BE_WRITING)

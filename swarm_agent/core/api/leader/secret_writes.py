@@ -13,6 +13,7 @@ from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.references import references, versions
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects import commands
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import AlreadyExists, InvalidSpec, OutOfSequence
 from swarm_agent.core.objects.held_services import as_run
 from swarm_agent.core.objects.spec import contents, defaults, templates
@@ -111,7 +112,7 @@ def removal(backend: Leader, view: View, owner: Secret | Config) -> list[Put | D
             kind = type(owner).__name__.lower()
             raise InvalidSpec(
                 f"{kind} '{owner.spec.name}' is in use by the following {word}: {', '.join(users)}"
-            )
+            ).with_cause(Cause.IN_USE)
     rows = (owner, *versions(view, owner.id))
     return [Delete(type(row).__name__.lower(), row.id, row.version) for row in rows]
 

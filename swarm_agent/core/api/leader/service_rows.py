@@ -37,6 +37,8 @@ from swarm_agent.core.objects.labels.options import (
     options,
     wants_discovery,
 )
+from swarm_agent.core.objects.notices import Notice, with_code, with_prefix
+from swarm_agent.core.objects.remedies import ClientSyntax, use_syntax
 from swarm_agent.core.objects.spec import (
     defaults,
     driver_options,
@@ -194,7 +196,7 @@ def back_to(
     changed = kept_paths.record_change(view, now, assign_logins(now, changed))
     changed = bookkeeping.record_change(view, now, changed, revision)
     if refuses_hold:
-        check_data_kept(view, changed, revision)
+        check_rollback_keeps_data(view, changed, revision)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -215,12 +217,22 @@ def check_data_kept(view: View, service: Service, revision: Revision) -> None:
     """Refuse a change that the leader would hold. Docker's clients get a warning and a paused update."""
     if reason := judge.describe_hold(view, service, revision):
         refusal = FailedPrecondition(f"service {service.spec.name} stays as it is, because {reason}")
-        raise refusal.with_cause(Cause.LEAVES_DATA)
+        raise refusal.with_cause(reason.code, *reason.remedies)
+
+
+def check_rollback_keeps_data(view: View, service: Service, revision: Revision) -> None:
+    """A rollback has no declaration that could take the confirming label, so its remedy is a command."""
+    try:
+        with use_syntax(ClientSyntax.DOCKER):
+            check_data_kept(view, service, revision)
+    except FailedPrecondition as refusal:
+        refusal.args = (f"{refusal}, and then roll back",)
+        raise
 
 
 def list_hold_warnings(view: View, service: Service) -> list[str]:
     reason = judge.describe_hold(view, service)
-    return [f"the update pauses, because {reason}"] if reason else []
+    return [with_prefix("the update pauses, because ", reason)] if reason else []
 
 
 def check_changeable(service: Service) -> None:
@@ -318,13 +330,16 @@ def warnings(backend: Leader, view: View, accepted: AcceptedService) -> list[str
     service = accepted.service
     nodes = () if has_early_checks(service.spec.labels) else view.nodes.all()
     engines = (node.description.engine_version for node in nodes)
-    return (
-        list_hold_warnings(view, service)
-        + without_effect.in_service(service.spec)
+    ignored = (
+        without_effect.in_service(service.spec)
         + name_servers.list_warnings(service.spec)
         + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
         + engine_needs.list_warnings(service.spec.task_template, engines)
-        + held(view, service.spec)
+    )
+    return (
+        list_hold_warnings(view, service)
+        + with_code(Cause.NO_EFFECT, ignored)
+        + with_code(Cause.NOTE, held(view, service.spec))
         + backend.admission.list_warnings(view, accepted)
     )
 
@@ -347,7 +362,7 @@ def with_known_digest(spec: ServiceSpec, before: ServiceSpec) -> tuple[ServiceSp
             template, placement=msgspec.structs.replace(placement, platforms=platforms)
         )
     warning = f"image {container.image} keeps its current digest, because the request names no other"
-    return msgspec.structs.replace(spec, task_template=template), [warning]
+    return msgspec.structs.replace(spec, task_template=template), [Notice(warning)]
 
 
 def resolved(view: View, spec: ServiceSpec, *, as_docker: bool = False) -> ServiceSpec:

@@ -31,8 +31,10 @@ from swarm_agent.core.control.replica_count import list_scaling_warnings
 from swarm_agent.core.control.revisions import previous_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.http.server import Response, json_response
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
 from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
+from swarm_agent.core.objects.notices import Notice, with_code
 from swarm_agent.core.objects.spec import name_servers
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
@@ -109,7 +111,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     change(service)  # an invalid spec is reported before an outdated version
     notices += left + private_ports.list_warnings(service.spec, spec)
     if not is_deployment:  # a redeployment is no manual scaling
-        notices += list_scaling_warnings(spec, service.spec)
+        notices += with_code(Cause.NOTE, list_scaling_warnings(spec, service.spec))
     set_result(backend, json_response({"Warnings": notices or None}))
     await write_spec(backend, Service, service.id, command.version, service.id, change)
     return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None})
@@ -122,7 +124,7 @@ async def _probe(backend: Leader, command: CreateService, service: Service) -> l
         view, _ = _remove_replaced(backend.store, command.replaces)
         for probe in backend.admission.probes:
             warnings += await probe(backend, view, [service], {name: command.registry_auth})
-    return warnings
+    return with_code(Cause.VOLUME, warnings)
 
 
 async def _read_layout(backend: Leader, spec: ServiceSpec, auth: str) -> ImageLayout | None:
@@ -194,7 +196,7 @@ def list_rollback_warnings(service: Service) -> list[str]:
         f"earlier revision with swarmctl revisions {name}, and restore it with swarmctl rollback {name} "
         "--to NUMBER"
     )
-    return [warning]
+    return [Notice(warning, Cause.NO_EFFECT)]
 
 
 async def remove(backend: Leader, command: RemoveService) -> Response:

@@ -9,8 +9,12 @@ import shlex
 from collections.abc import Mapping, Sequence
 
 from swarm_agent.core.control.left_data.comparison import DataLocation, LeftFolder
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels import host_paths
 from swarm_agent.core.objects.labels.options import LEAVE_DATA
+from swarm_agent.core.objects.notices import Notice
+from swarm_agent.core.objects.remedies import SetLabel
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import TEMPLATED, classify_mount, describe_data, is_directory
 from swarm_agent.core.store import View
@@ -23,7 +27,7 @@ _COPY_LIMITS = (
 )
 
 
-def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolder]]) -> str:
+def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolder]]) -> Notice:
     """Return a text that can follow "because". ``left``: by slot."""
     distinct: dict[tuple[str, str], tuple[int, LeftFolder]] = {}
     for slot, found in left.items():
@@ -38,12 +42,13 @@ def describe(view: View, service: Service, left: Mapping[int, Sequence[LeftFolde
     copying += _COPY_LIMITS if copies else ""
     value = host_paths.format_names(source for source, _ in distinct)
     is_spent = service.spec.labels.get(LEAVE_DATA) == value
-    renewal = "remove that label, which has confirmed an earlier change, and then " if is_spent else ""
-    return (
+    renewal = f"remove the label {LEAVE_DATA}, which has confirmed an earlier change. Then " * is_spent
+    label = SetLabel(service.spec.name or "", LEAVE_DATA, value, service.spec.labels.get(STACK_LABEL, ""))
+    text = (
         f"the change would leave data behind: {facts}{more}. If that is a mistake, revert the change."
-        f"{copying} To confirm the change, {renewal}repeat it with the service label "
-        f"{shlex.quote(f'{LEAVE_DATA}={value}')}"
+        f"{copying} To confirm the change, {renewal}{label}"
     )
+    return Notice(text, Cause.LEAVES_DATA, label)
 
 
 def _describe_loss(left: LeftFolder) -> str:

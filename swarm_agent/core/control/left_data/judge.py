@@ -24,6 +24,7 @@ from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.databases.undeclared import build_layout, runs_same_program
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import LEAVE_DATA, options
+from swarm_agent.core.objects.notices import Notice
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Labels, Mount, TaskTemplate
 from swarm_agent.core.objects.stored.records import Revision, Service, Task
@@ -33,17 +34,17 @@ from swarm_agent.core.store import View
 
 def describe_hold(
     view: View, service: Service, revision: Revision | None = None, layout: ImageLayout | None = None
-) -> str:
-    """Return why a revision, by default the current one, is held, with the ways on; "" if it is not.
+) -> Notice | None:
+    """Return why a revision, by default the current one, is held, with the ways on; None if it is not.
 
     ``layout``: of its image, if the service has not stored that.
     """
     data = service.replica_data
     if data is None or data.revision_id == (revision.id if revision else service.revision_id):
-        return ""
+        return None
     revision, old = revision or view.revisions.get(service.revision_id), view.revisions.get(data.revision_id)
     if revision is None or old is None or _is_cache(data.labels) or _is_cache(service.spec.labels):
-        return ""
+        return None
     layout = layout or _find_layout(data, old, revision)
     before = _complete(service, data.labels, old.template, data.image_paths, data.layout)
     before = before._replace(layout=before.layout or build_layout(old.template, None))
@@ -54,7 +55,7 @@ def describe_hold(
         mounts = _resolve(service, before, slot), _resolve(service, after, slot)
         left[slot] = _list_left(service.spec.labels, revision.template, *mounts)
     names = {one.old.source for found in left.values() for one in found}
-    return "" if names <= _list_confirmed(service, data) else advice.describe(view, service, left)
+    return None if names <= _list_confirmed(service, data) else advice.describe(view, service, left)
 
 
 def is_unproven(service: Service, revision_id: str) -> bool:

@@ -75,7 +75,7 @@ def review(p: Transaction, service: Service) -> Service:
     status = service.update_status
     if reason := judge.describe_hold(p.view, service):
         is_back = status is not None and status.state in ("rollback_started", "rollback_paused")
-        cause = UpdateCause(code=Cause.LEAVES_DATA, detail=reason)
+        cause = UpdateCause(code=Cause.LEAVES_DATA, detail=str(reason))
         status = UpdateStatus(
             state="rollback_paused" if is_back else "paused",
             message=format_update_stop("rollback paused" if is_back else "update paused", cause),

@@ -26,6 +26,7 @@ from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, options
+from swarm_agent.core.objects.remedies import FORCE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -154,7 +155,7 @@ def format_permission(view: View, work: ProtectedWork) -> str:
 def describe_wait(view: View, work: ProtectedWork) -> str:
     return (
         f"{describe_work(view, work)}, so the change waits for it. To interrupt it, run "
-        f"{format_permission(view, work)}, or repeat a waiting deployment with --force"
+        f"{format_permission(view, work)}, or repeat a waiting deployment and {FORCE}"
     )
 
 

@@ -54,9 +54,33 @@ class Cause(StrEnum):
     OUT_OF_SEQUENCE = "out_of_sequence"
     UNKNOWN_ROUTE = "unknown_route"
     OUTCOME_UNKNOWN = "outcome_unknown"  # the leader was lost after it had received the write
+    JOIN_CONTINUES = "join_continues"  # in the background, after the request has timed out
     KEY_REUSED = "key_reused"  # an idempotency key, for a different request
     KEY_EXPIRED = "key_expired"
     RESPONSE_LOST = "response_lost"  # the write was applied
+    # of a refused change or a warning, besides the reasons of a ``Conflict``
+    IN_USE = "in_use"  # another object has the port or route, or uses what is to be removed
+    SECOND_WRITER = "second_writer"  # two tasks would write to the same data
+    EMPTY_START = "empty_start"  # a new service would start without the data of the one that it replaces
+    DELETES_DATA = "deletes_data"
+    MAY_BE_WRITING = "may_be_writing"  # a task on a node that is down may still use the data
+    OPENS_PORT = "opens_port"  # a private port becomes public
+    # of a refused change that has no closer cause
+    INVALID = "invalid"
+    NOT_POSSIBLE = "not_possible"  # in the swarm's present state
+    NOT_FOUND = "not_found"
+    EXISTS = "exists"
+    DENIED = "denied"
+    UNSUPPORTED = "unsupported"
+    # only of a warning
+    NO_EFFECT = "no_effect"  # the swarm or an engine ignores a setting
+    PORT_CLOSED = "port_closed"  # by a host's firewall
+    ROUTE = "route"
+    VOLUME = "volume"
+    VOLUME_LEFT = "volume_left"  # no service mounts it any more
+    STANDBYS = "standbys"
+    POLICY = "policy"
+    NOTE = "note"  # any other
 
 
 class UpdateCause(Part, frozen=True, kw_only=True):

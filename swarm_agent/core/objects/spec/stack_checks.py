@@ -8,6 +8,7 @@ import msgspec
 
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.limits import MIB, STACK_BYTES, STACK_SERVICE_BYTES
+from swarm_agent.core.objects.remedies import PRUNE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ConfigSpec, NetworkCreate, SecretSpec, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Config, Secret
@@ -40,7 +41,7 @@ def check_size(
     if total > STACK_BYTES:
         size, kind, member = max(sizes, key=lambda one: one[0], default=(0, "", ""))
         largest = f"; its largest object is {kind} {member} with {format_size(size)}" if sizes else ""
-        advice = "remove services with --prune, or " if undeclared else ""
+        advice = f"{PRUNE} to remove services, or " if undeclared else ""
         raise InvalidSpec(
             f"stack {name} has {format_size(total)} of specs, secrets and configs, and the limit is "
             f"{STACK_BYTES // MIB} MiB{largest}: {advice}divide the stack, "

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.changes import SecretRemoval
 from swarm_agent.core.control.references import references
 from swarm_agent.core.objects.backup_choice import UNSCHEDULED
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import (
@@ -204,7 +205,7 @@ def find_secret_user(view: View, name: str) -> str:
 def check_secret_unused(view: View, removal: SecretRemoval) -> None:
     owner = removal.owner
     if isinstance(owner, Secret) and (user := find_secret_user(view, owner.spec.name or "")):
-        raise InvalidSpec(f"secret '{owner.spec.name}' is in use by {user}")
+        raise InvalidSpec(f"secret '{owner.spec.name}' is in use by {user}").with_cause(Cause.IN_USE)
 
 
 def find_password_problem(view: View, policy: BackupPolicy) -> str:

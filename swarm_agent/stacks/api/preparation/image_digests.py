@@ -19,6 +19,7 @@ from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.objects.images import is_uploaded, parse_image
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.registries import find_config_key, header, login_for
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import Placement, Platform, ServiceSpec, StackSpec
@@ -56,9 +57,7 @@ async def pin_images(
         tag, newest = get_image(pulled[name]), current.get(get_image(pulled[name]))
         if newest and get_image(one).partition("@")[2] not in ("", newest["Descriptor"]["digest"]):
             place, path = fields[name].locate([["image"]])
-            advice = (
-                "To pull the new one, pass --resolve-image always, or set resolve_image: always in Ansible"
-            )
+            advice = f"To pull the new one, {SetOption('resolve_image', 'always')}"
             text = (
                 f"{tag} has a new image, but the service keeps its old image, because it is a database. "
                 f"{advice}"

@@ -8,8 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from swarm_agent.core.api.backend import Reader
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.server_data import needs_image, states_directory
 from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.notices import Notice
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
@@ -38,11 +40,12 @@ async def check_new_servers(
         if (facts := images.get(container.image or "")) and not states_directory(container, facts)
     }
     stated = {name: facts for name, facts in images.items() if name not in inferred}
-    warnings = []
+    warnings: list[str] = []
     for service in new:
         admission.check_server(view, service, stated)
         try:
             admission.check_server(view, service, images)
         except InvalidSpec as err:
-            warnings.append(f"{err}. Ignore this if each server has a data directory of its own")
+            text = f"{err}. Ignore this if each server has a data directory of its own"
+            warnings.append(Notice(text, Cause.SECOND_WRITER))
     return warnings

@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.stacks.compose.relative.paths import LocalPath, MountedPath
-from swarm_agent.stacks.compose.relative.sent_files import format_option
 
 
 class CheckoutChoice(NamedTuple):
@@ -36,7 +36,7 @@ def choose_source(
         return CheckoutChoice(
             error=f"has no files here, and no node has the host path {deployed} any more, which the stack "
             f"mounts for it. Bring that back. To start without its files, "
-            f"{format_option('allow-empty', str(path))}"
+            f"{SetOption('allow_empty', (str(path),))}"
         )
     if not (path.is_writable and may_exist):
         return CheckoutChoice(path.absolute)

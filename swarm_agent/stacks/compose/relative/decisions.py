@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import PROJECT_FILES
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec import contents, defaults
 from swarm_agent.core.objects.spec.project_files import (
     DATA_KEY,
@@ -510,7 +511,7 @@ class MountResolver:
         elif found.kind == "data" and not databases and unsent:
             text = (
                 f"{files}, because its data is in volume {path.volume}. To copy the local files into the "
-                f"volume from now on, {sent_files.format_option('send-files', str(path))}. The volume keeps "
+                f"volume from now on, {SetOption('send_files', (str(path),))}. The volume keeps "
                 "its other files, and a copy of each replaced file. If the local files are only test data, "
                 f"list the folder under {DATA_KEY}"
             )

@@ -11,14 +11,13 @@ and the client would send none. An empty file counts as one. The exceptions:
 from __future__ import annotations
 
 import contextlib
-import json
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.remedies import SetOption
 from swarm_agent.core.objects.spec import project_files
 from swarm_agent.core.objects.spec.project_files import ArchiveEntry
 from swarm_agent.stacks.compose.relative.paths import LocalPath, MountedPath
@@ -81,14 +80,8 @@ def format_refusal(path: MountedPath, found: LocalPath, holders: str) -> str:
         remedy += f", or list it under {project_files.DATA_KEY} if it holds live data"
     return (
         f"{describe_absence(path, found)}, but its contents are deployed in {holders}: {remedy}. "
-        f"To deploy without them, remove the mount, or {format_option('allow-empty', str(path))}"
+        f"To deploy without them, remove the mount, or {SetOption('allow_empty', (str(path),))}"
     )
-
-
-def format_option(name: str, value: str) -> str:
-    item = value if re.fullmatch(r"[\w./-]+", value) else json.dumps(value, ensure_ascii=False)
-    in_ansible = f"{name.replace('-', '_')}: [{item}] in Ansible"
-    return f"use --{name} {shlex.quote(value)} ({in_ansible})"
 
 
 def _holds_contents(parts: Mapping[int, bytes]) -> bool:

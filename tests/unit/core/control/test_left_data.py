@@ -77,7 +77,7 @@ def describe(before, after, labels=None, earlier_labels=None, spent="", former_p
     view.put(Revision(id="1", service_id="s", template=before))
     view.put(Revision(id="2", service_id="s", template=after))
     service = Service(id="s", spec=spec, revision_id="2", image_paths=paths, replica_data=data)
-    return judge.describe_hold(view, service, layout=new)
+    return judge.describe_hold(view, service, layout=new) or ""
 
 
 def list_left(*arguments, **more):

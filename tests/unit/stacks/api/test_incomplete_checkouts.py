@@ -80,7 +80,7 @@ def test_advised_path_is_quoted(run):
         shop.put("my site/index.html")
         await shop.mount("./my site:/html:ro")
         shutil.rmtree(shop.folder / "my site")
-        assert """--allow-empty './my site' (allow_empty: ["./my site"] in Ansible""" in await deploy(shop)
+        assert "pass --allow-empty './my site'" in await deploy(shop)
 
     run(story)
 

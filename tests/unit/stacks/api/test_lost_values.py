@@ -11,7 +11,7 @@ from tests.unit.stacks.api.test_incomplete_checkouts import deploy, read_directl
 
 run = test_relative_mounts.run
 LOST = "would lose the deployed values of"
-ADVICE = "--allow-empty .env (allow_empty: [.env] in Ansible)"
+ADVICE = "--allow-empty .env"
 TYPED = {
     "ports": ["${PORT:-8080}:80"],
     "init": "${INIT:-true}",

@@ -212,7 +212,7 @@ def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
         shop.surveys[shop.folder / "data"] = {"present": ("host2",)}
         await shop.mount("./data:/data")
         assert shop.sources == ["shop_dir.data"]
-        assert "swarm-agent.leave-data=shop_dir.data" in await shop.mount("./data:/data:ro")
+        assert 'swarm-agent.leave-data: "shop_dir.data"' in await shop.mount("./data:/data:ro")
         await shop.mount("./data:/data:ro", more=leave("shop_dir.data"))
         assert list(await shop.provide()) == ["/data"]
 

@@ -40,7 +40,7 @@ def test_undeclared_services_count_unless_they_are_pruned(shop):  # noqa: F811
     async def story(s):
         s.write("compose.yaml", repeat(9, 1_000_000))
         await s.deploy()
-        assert "remove services with --prune" in await refuse(s, repeat(9, 1_000_000, "t"))
+        assert "pass --prune to remove services" in await refuse(s, repeat(9, 1_000_000, "t"))
         assert "service shop_t0 created" in await s.deploy("--prune")
 
     shop(story)

@@ -33,7 +33,7 @@ async def refuse(s, *options):
     index = s.home.backend.store.index
     output = await s.ctl("deploy", "shop", "-d", *options)
     assert ("would start without" in output, s.home.backend.store.index) == (True, index), output
-    return re.search('name: "(.*)" at /html', output)[1]
+    return re.search(':/html"` to volumes of .*{name: "(.*)"}` to the top-level', output)[1]
 
 
 @pytest.mark.parametrize("options", [(), ("--prune",)])
@@ -88,7 +88,9 @@ def test_conflict_with_a_dropped_service_suggests_pruning(shop, claim):
             return await s.ctl("deploy", "shop", "-d")
 
         await deploy("blog")
-        assert re.search("already in use by service 'shop_blog'.* remove it with --prune", await deploy("wp"))
+        assert re.search(
+            "already in use by service 'shop_blog'.* pass --prune to remove it", await deploy("wp")
+        )
         output = await deploy("blog", "wp")
         assert ("already in use" in output, "--prune" in output) == (True, False)
 

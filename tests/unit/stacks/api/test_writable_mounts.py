@@ -78,7 +78,7 @@ def test_folder_keeps_what_the_service_writes(run):
         await shop.mount("./conf:/conf")
         assert shop.sources == [VOLUME]
         shop.put("conf/app.conf", b"three")
-        assert f"swarm-agent.leave-data={VOLUME}" in await shop.mount("./conf:/conf:ro")
+        assert f'swarm-agent.leave-data: "{VOLUME}"' in await shop.mount("./conf:/conf:ro")
 
     run(story)
 
@@ -126,7 +126,7 @@ def test_file_keeps_what_the_service_writes(run):
         await start(shop)
         assert file.read_text() == "edited"
         assert [one.read_text() for one in (volume / ".swarm-agent-replaced").glob("file.*")] == ["keys"]
-        assert f"swarm-agent.leave-data={name}" in await shop.mount("./acme.json:/a:ro")
+        assert f'swarm-agent.leave-data: "{name}"' in await shop.mount("./acme.json:/a:ro")
 
     run(story)
 

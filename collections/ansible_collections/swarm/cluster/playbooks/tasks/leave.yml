@@ -15,7 +15,7 @@
   loop: "{{ cluster_own_nodes }}"
   delegate_to: "{{ cluster_manager or inventory_hostname }}"
   register: cluster_removed
-  until: "'may still run' not in cluster_removed.msg | default('')"
+  until: cluster_removed.cause | default('') != 'may_be_writing'
   retries: 30
   delay: 2
   when:

@@ -37,8 +37,8 @@
       ansible.builtin.set_fact:
         cluster_problems: >-
           {{ ([cluster_image_problem] if cluster_images_restored.missing | default([]) and not cluster_skips | bool else [])
-             + ([cluster_volumes_restored.msg | replace('set force=true', 'set cluster_force=true')]
-                if cluster_volumes_failed | bool else [])
+             + ([cluster_volumes_restored.msg] if cluster_volumes_failed | bool else [])
+             + ([cluster_force_advice] if cluster_volumes_failed | bool and 'needs_force' in cluster_volumes_restored else [])
              + (cluster_source_notes + [cluster_choices] if cluster_volumes_failed | bool and cluster_source_notes else [])
              + (cluster_report.problems if cluster_waits | bool else [])
              + (cluster_report.migrations if cluster_waits | bool and cluster_report.problems else [])
@@ -48,6 +48,7 @@
         # A volume that has labels but no backup fails its restore, and may have been given up since.
         cluster_volumes_failed: >-
           {{ cluster_volumes_restored is failed and (cluster_report.unrestored | length > 0 or not cluster_skips | bool) }}
+        cluster_force_advice: To set that option, run this playbook again with -e cluster_force=true
         cluster_skip_advice: To continue without what has no backup, run this playbook again with -e cluster_skip_missing=true
         cluster_choices: >-
           To keep this state and choose the backup of a volume, run swarmctl volume restore VOLUME --backup ID --force on a

@@ -46,7 +46,7 @@ def remove_surplus(client: Client, kind: str, older: list[Json], keep: int) -> l
         try:
             client.change("DELETE", f"/{kind}s/{row['ID']}")
         except ApiError as error:
-            if "in use by" not in str(error):
+            if error.cause != "in_use":
                 raise
         else:
             removed.append(row["Spec"]["Name"])

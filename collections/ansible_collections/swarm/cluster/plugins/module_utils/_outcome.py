@@ -20,7 +20,7 @@ def finish(module, label, run, assignments=None):
     except ApiError as error:
         option = _compare.option_of(error.path, module.params, assignments) if assignments and error.path else ""
         if option:
-            module.fail_json(msg="%s: %s" % (label, Invalid(option, error)), path=option, status=error.status)
-        module.fail_json(msg="%s: %s" % (label, error), status=error.status)
+            module.fail_json(msg="%s: %s" % (label, Invalid(option, error)), path=option, status=error.status, cause=error.cause)
+        module.fail_json(msg="%s: %s" % (label, error), status=error.status, cause=error.cause)
     else:
         module.exit_json(**result)

@@ -204,7 +204,7 @@ class MemberModule:
             self.join() if action == "join" else self.init()
         except ApiError as error:
             # A join that takes longer than the API waits continues in the background.
-            if "will continue in the background" not in str(error):
+            if error.cause != "join_continues":
                 raise
         return self.result(action, self.settle(is_new=True))
 

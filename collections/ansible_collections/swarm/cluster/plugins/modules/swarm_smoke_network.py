@@ -100,7 +100,7 @@ def remove(client: _client.Client, name: str) -> None:
         except ApiError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return
-            if "in use by" not in str(error) or time.monotonic() >= deadline:
+            if error.status != HTTPStatus.BAD_REQUEST or time.monotonic() >= deadline:
                 raise
             time.sleep(POLL_INTERVAL_S)
         else:

@@ -121,7 +121,6 @@ loss_seconds:
 
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import build_path
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
@@ -158,11 +157,7 @@ def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
         volumes.details["node"] = volume["Owner"]
         return
     body = {"Node": params["node"], "AcceptLoss": f"{loss}ns", "Force": params["force"]}
-    try:
-        volumes.details["node"] = volumes.operate(name, "failover", body)["Node"]
-    except ApiError as error:
-        text = str(error).replace("--accept-loss", "accept_loss:").replace("pass --force", "set force: true")
-        raise ApiError(text, error.status) from error
+    volumes.details["node"] = volumes.operate(name, "failover", body)["Node"]
     if name in volumes.finished.results:
         volumes.details["loss_seconds"] = volumes.finished.results[name]["LossSeconds"]
 

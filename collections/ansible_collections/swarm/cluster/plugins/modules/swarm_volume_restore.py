@@ -264,12 +264,14 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
 
 
 def explain(volumes: _volumes.VolumeClient, error: ApiError) -> str:
-    """Name the module's options in the agent's advice."""
-    params, advice = volumes.module.params, "set force=true"
+    """Warn that forcing the restore of one volume would also replace the others."""
+    params = volumes.module.params
+    if not error.offers("force"):
+        return str(error)
+    volumes.details["needs_force"] = True  # for the playbook restore, which has a variable for it
     if params["replace"] and not params["name"]:
-        advice += " (and remove replace=true, which also replaces the healthy volumes)"
-    text = str(error).replace("pass --force to discard", "set force=true to discard")
-    return text.replace("pass --force", advice)
+        return f"{error}. Also remove replace: true, which replaces the healthy volumes too"
+    return str(error)
 
 
 def apply(volumes: _volumes.VolumeClient, action: Callable[[str], object]) -> _volumes.Json:

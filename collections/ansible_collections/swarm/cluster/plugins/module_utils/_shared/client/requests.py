@@ -31,6 +31,10 @@ class ApiError(Exception):
         super().__init__(api_errors.strip_rpc_prefix(message))
         self.status = status
 
+    def offers(self, option: str) -> bool:
+        """Return whether the message advises to repeat the request with this option of a module."""
+        return any((one["Action"], one.get("Name")) == ("set_option", option) for one in self.remedies)
+
 
 class Unreachable(ApiError):
     """Nothing listens at the address, or the agent did not respond."""

@@ -89,7 +89,7 @@ def test_script_or_play_replaces_no_changed_file_unasked(run, capsys, is_silent)
             ],
         ):
             assert "/data/db.json" in refusal
-            assert ("pass --yes" if refusal.startswith("swarmctl") else "set replace_files: true") in refusal
+            assert ("pass --yes" if "swarmctl: " in refusal else "set replace_files: true") in refusal
         assert shop.service.revision_id == before
 
     run(story)

@@ -87,7 +87,8 @@ class RequestGuard:
         await must_be_manager(backend)
         stale_s = await backend.staleness()
         identity = authenticate(backend.store, request.credential, backend.now(), stale_s)
-        self._watch.add(request.connection, identity, stale_s)
+        if request.has_connection:
+            self._watch.add(request.connection, identity, stale_s)
         return identity
 
     async def _refuse(self, request: Request, path: str, err: SwarmError) -> Response:

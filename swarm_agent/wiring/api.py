@@ -9,6 +9,7 @@ from swarm_agent.core.api.extensions import ApiExtensions, ManagerApi
 from swarm_agent.core.api.routing import RouteTable, add_dry_runs
 from swarm_agent.data.api import routes as data
 from swarm_agent.data.backups.api import routes as backups
+from swarm_agent.declarations.api import routes as declarations
 from swarm_agent.diagnostics.api import routes as diagnostics
 from swarm_agent.https.api import routes as https
 from swarm_agent.images.api import routes as images
@@ -18,6 +19,7 @@ from swarm_agent.takeover.api import routes as takeover
 ROUTES = add_dry_runs(
     *core.ROUTES,
     *stacks.ROUTES,
+    *declarations.ROUTES,
     *data.ROUTES,
     *backups.ROUTES,
     *https.ROUTES,

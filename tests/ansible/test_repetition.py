@@ -118,6 +118,7 @@ def test_keys_go_to_the_routes_of_the_leader():
         "/networks/create",
         "/networks/{id}",
         "/swarm-agent/identities/{id}/certificates",
+        *(f"/swarm-agent/declare/{kind}" for kind in ("service", "secret", "config", "network")),
     }
     for route in (one for one in ROUTES if one.method not in ("GET", "HEAD")):
         is_at_leader = route.where in (Where.LEADER, Where.DRY_RUN) or route.path in passed_on

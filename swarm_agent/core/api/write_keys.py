@@ -48,8 +48,12 @@ async def read_key(request: Request, text: str) -> WriteKey | None:
         )
     head = (text, request.method, request.target, request.header("X-Registry-Auth"))
     digest = await request.parse_body(lambda body: _hash((*head, body)))
-    identity = "" if request.credential is None else request.credential.name
-    return WriteKey(_hash((identity, text)).hex(), digest, int(match[1]))
+    return WriteKey(compute_id(request, text), digest, int(match[1]))
+
+
+def compute_id(request: Request, text: str) -> str:
+    """Return the id of the receipt that the request's client gets for a key."""
+    return _hash(("" if request.credential is None else request.credential.name, text)).hex()
 
 
 def _hash(parts: tuple[str | bytes, ...]) -> bytes:

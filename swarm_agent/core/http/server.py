@@ -12,7 +12,7 @@ import http
 import logging
 import socket
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl, urlsplit
 
@@ -126,19 +126,31 @@ class Request:
         self.api_version: tuple[int, ...] = ()  # () if the path names none
         self.query: dict[str, str] = dict(parse_qsl(split.query, keep_blank_values=True))
         self.credential = connection.credential if connection is not None else None
+        self.relayed_for: tuple[str, str] | None = None  # ``Order.by`` and ``account``, if it came in one
+        self.client = connection.client if connection is not None else "this process"  # for people
+        self.serve: Handler | None = None  # the API that has received it
         self.identity: Identity | None = None  # set once the credential is checked
         self.check_body: Callable[[bytes], None] = lambda _body: None  # raises to refuse it
         self.record_refusal: Callable[[str], Awaitable[None]] | None = None  # for those after an upgrade
 
     @property
     def connection(self) -> ClientConnection:
-        assert self._connection is not None, "a request without a connection cannot take it over"
+        if self._connection is None:
+            raise HttpError(501, "this request needs a connection of its own, so it cannot be relayed")
         return self._connection
 
     @property
-    def client(self) -> str:
-        """Who has sent it, for people."""
-        return self._connection.client if self._connection is not None else "this process"
+    def has_connection(self) -> bool:
+        return self._connection is not None
+
+    async def forward(self, method: str, target: str, body: bytes, headers: Mapping[str, str]) -> Response:
+        """Serve another request as if this one's client had sent it. Raises SwarmError."""
+        assert self.serve is not None
+        fields = [(name, value.encode("latin-1")) for name, value in {"Host": "agent", **headers}.items()]
+        inner = Request(h11.Request(method=method, target=target, headers=fields), None, body)
+        inner.client, inner.credential, inner.relayed_for = self.client, self.credential, self.relayed_for
+        response: Response = await self.serve(inner)
+        return response
 
     def header(self, name: str) -> str:
         wanted = name.lower().encode()

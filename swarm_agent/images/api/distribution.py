@@ -18,11 +18,13 @@ from swarm_agent.core.objects.registries import login_for
 
 async def inspect(backend: Backend, request: Request, wanted: str) -> Any:
     if not is_uploaded(wanted):
-        uses_swarms = is_managing(backend) and not request.header("X-Registry-Auth")
-        if login := uses_swarms and login_for(wanted, backend.store.logins.get):
-            path = f"/distribution/{quote(wanted)}/json"
-            return json_response(await backend.engine.call("GET", path, headers={"X-Registry-Auth": login}))
-        return await pass_through(request, backend.engine.socket_path)
+        given = request.header("X-Registry-Auth")
+        swarms = "" if given or not is_managing(backend) else login_for(wanted, backend.store.logins.get)
+        if request.has_connection and not swarms:
+            return await pass_through(request, backend.engine.socket_path)
+        headers = {"X-Registry-Auth": given or swarms} if given or swarms else {}
+        path = f"/distribution/{quote(wanted)}/json"
+        return json_response(await backend.engine.call("GET", path, headers=headers))
     await must_be_manager(backend)
     await current(backend)
     from swarm_agent.images.api.image_views import describe_distribution  # noqa: PLC0415 - workers never need it

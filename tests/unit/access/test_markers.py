@@ -102,6 +102,13 @@ def list_calls(store, method, path, stack):
     if method == "POST":
         form = f"do=restart&service={service}&version=99999".encode()
         bodies = [build_service(stack, "new"), {"Spec": build_stack(stack, "new")}, {"Data": "eA=="}, form]
+    if "/declare/" in path:
+        kind = path.rpartition("/")[2]
+        shown = {"show_values": True} if kind == "service" else {}
+        given = ({"name": name, **shown} for name in (references[f"{kind}s"][1], "none"))
+        bodies = [
+            {"Options": one | {"state": "absent" if one["name"] == "none" else "present"}} for one in given
+        ]
     names = references.get(word, [stack, f"{stack}/web"]) if "{" in path else [""]
     for name, body in itertools.product(names, bodies):
         target = re.sub(r"{\w+}", name, path)

@@ -23,7 +23,7 @@ FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # firewalls limit the rate of SSH logins
 FRESH_S = 60.0  # the swarm refuses a key whose index is too old
 _LEADER_PATHS = re.compile(
     r"/(services|secrets|configs|nodes|swarm/update|networks/(?!prune$)[^/]+$"
-    r"|swarm-agent/(acme|certificates|configs|departures|dry-run|identities|logins|mutes|notifications|plan"
+    r"|swarm-agent/(acme|certificates|configs|declare|departures|dry-run|identities|logins|mutes|notifications|plan"
     r"|policies|rebalance|restored-data|secrets|services(?!/control/progress)|stacks|state-backup"
     r"|trusted-fronts|volumes|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
 )

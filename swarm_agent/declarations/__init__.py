@@ -1,0 +1,1 @@
+"""Builds services, secrets, configs and networks from the options of Ansible's modules, and applies them."""

@@ -1,0 +1,1 @@
+"""The routes that declare an object: each fetches, builds, compares and writes."""

@@ -64,7 +64,7 @@ from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import volumes
 from swarm_agent.data.placement import update_volumes
 from swarm_agent.data.placement.predecessors import record_predecessors
-from swarm_agent.stacks.deployments import history
+from swarm_agent.stacks.deployments import history, manual_maintenance
 from swarm_agent.stacks.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.stacks.planning import (
     change_details,
@@ -346,6 +346,8 @@ class _StackWriter:
         """Create or update a service; return whether it changed. ``versions``: of contents, by id."""
         backend, view = self._backend, self.view
         there: Service | None = self._theirs(Service, given.name)
+        if there is not None and (stack := backend.store.stacks.get(self._name)):
+            given = manual_maintenance.keep(given, there.spec, stack.spec)
         spec = service_rows.resolved(view, with_ids(view, given))
         paths = self._images.paths.get(spec.name) or ()
         if there is None:

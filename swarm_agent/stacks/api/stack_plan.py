@@ -343,7 +343,7 @@ def _append(
         at=backend.now(),
         changes=tuple(texts.format_change(c["Kind"], c["Name"], c["Action"]) for c in draft.changes),
         only=only,
-        services=history.capture(draft.view, stack.id),
+        services=history.capture(draft.view, stack.id, stack.spec),
         contents=tuple(draft.list_new_versions()),
         state=state,
         message=message,

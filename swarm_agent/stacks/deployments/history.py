@@ -14,7 +14,7 @@ from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
@@ -27,6 +27,7 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Config, Secret, Service, Stack
 from swarm_agent.core.store import View
+from swarm_agent.stacks.deployments import manual_maintenance
 from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import list_changed, list_service_changes
 
@@ -50,15 +51,17 @@ def find_deployed(view: View, service: Service) -> DeployedService | None:
     )
 
 
-def capture(view: View, stack: str) -> States:
-    """Return the present state of a stack's services, by name."""
-    return {service.spec.name or "": _capture(view, service) for service in list_services(view, stack)}
+def capture(view: View, stack: str, deployed: StackSpec | None = None) -> States:
+    """Return the present state of a stack's services, by name. ``deployed``: its spec, if that is new."""
+    if deployed is None and (stored := view.stacks.get(stack)):
+        deployed = stored.spec
+    return {one.spec.name or "": _capture(view, one, deployed) for one in list_services(view, stack)}
 
 
-def _capture(view: View, service: Service) -> DeployedService:
+def _capture(view: View, service: Service, deployed: StackSpec | None) -> DeployedService:
     revision = view.revisions.get(service.revision_id)
     return DeployedService(
-        spec=with_network_names(view, service.spec),
+        spec=with_network_names(view, manual_maintenance.remove(service.spec, deployed)),
         revision_id=service.revision_id,
         contents=revision.contents if revision is not None else (),
         tracked=service.tracked,

@@ -138,7 +138,7 @@ def _uses_traefik(spec: ServiceSpec) -> bool:
 
 
 def list_ended_maintenance(before: Service, after: Service) -> list[str]:
-    """Note a maintenance that the files end, because it may have been switched on by hand."""
+    """Note a maintenance that the files end."""
     closed = http_routes.list_closed_urls(after.spec.labels)
     urls = ", ".join(url for url in http_routes.list_closed_urls(before.spec.labels) if url not in closed)
     note = (

@@ -350,9 +350,14 @@ def list_pages(labels: Mapping[str, str]) -> dict[str, str]:
     return {one: labels[one].partition(":")[2] for one in named if one in labels}
 
 
+def list_closed_prefixes(labels: Mapping[str, str]) -> list[str]:
+    """Return the prefixes of the labels of the routes that are in maintenance."""
+    return [one for one in _list_prefixes(labels) if labels.get(f"{one}maintenance") == "true"]
+
+
 def list_closed_urls(labels: Mapping[str, str]) -> list[str]:
     """Return the addresses of the routes that are in maintenance."""
-    closed = (one for one in _list_prefixes(labels) if labels.get(f"{one}maintenance") == "true")
+    closed = list_closed_prefixes(labels)
     claims = (one for prefix in closed for one in _list_route_claims(labels, prefix, ("hosts",)))
     return [f"https://{host}{path}" for host, path in claims]
 

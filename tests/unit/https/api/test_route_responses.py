@@ -109,6 +109,34 @@ def test_stack_sends_its_labels_and_page_to_the_proxy_and_replaces_no_task(shop)
     shop(story)
 
 
+@pytest.mark.parametrize("stated", [{}, {"maintenance": "false"}])
+def test_maintenance_by_hand_outlasts_deployments_and_is_not_restored(shop, stated):
+    async def story(s):
+        async def apply(image):
+            web = {"image": image, "deploy": {"labels": labels(**stated)}}
+            await deploy(s, {"web": web})
+            return read_route(s.home).maintenance
+
+        async def roll_back(number):
+            await s.ctl("rollback", "shop", "--to", number, "--detach")
+            s.home.backend.settle()
+            return read_route(s.home).maintenance
+
+        async def switch(value):
+            found = await s.home.get("/services/shop_web")
+            found["Spec"]["Labels"]["swarm-agent.http.maintenance"] = value
+            path = f"/services/shop_web/update?version={found['Version']['Index']}"
+            assert (await s.home.ask("POST", path, found["Spec"]))[0] == 200
+
+        await apply("web:1")
+        await switch("true")
+        assert [await apply("web:2"), await roll_back("1"), await apply("web:3")] == [True] * 3
+        await switch("false")
+        assert not await roll_back("2")
+
+    shop(story)
+
+
 def test_list_and_dashboard_show_the_route_that_is_in_maintenance(tmp_path, capsys):
     async def story(home):
         spec = routed("shop_web", **API, **{"api.maintenance": "true"})

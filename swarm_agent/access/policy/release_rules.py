@@ -21,7 +21,7 @@ from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.registries import repository
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.diff import changed_paths, service_diff
-from swarm_agent.core.objects.spec.specs import IMAGE_LABEL, Placement, Resources, ServiceMode, ServiceSpec
+from swarm_agent.core.objects.spec.specs import IMAGE_LABEL, Placement, ServiceMode, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import ContentRef
 from swarm_agent.core.objects.stored.records import Revision
 
@@ -101,16 +101,8 @@ def _without_release(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _list_exact_fields(spec: ServiceSpec) -> dict[str, object]:
-    """Return what ``service_diff`` does not compare, or where it takes zero for an absent value."""
-    template = spec.task_template
-    resources = template.resources or Resources()
-    return {
-        "Mode": defaults.mode(spec),
-        "TaskTemplate.Runtime": template.runtime or "container",
-        "TaskTemplate.ContainerSpec.Init": defaults.container(template).init,
-        "TaskTemplate.Resources.SwapBytes": resources.swap_bytes,
-        "TaskTemplate.Resources.MemorySwappiness": resources.memory_swappiness,
-    }
+    """Return what ``service_diff`` does not compare."""
+    return {"Mode": defaults.mode(spec), "TaskTemplate.Runtime": spec.task_template.runtime or "container"}
 
 
 def to_spec(revision: Revision) -> ServiceSpec:

@@ -17,7 +17,11 @@ _NAMED = (
     "ConfigName",
     "TargetPort",
 )  # fields that identify the items of a list
-_ZERO_IS_NO_DEFAULT = (".Replicas", ".Parallelism", ".StopGracePeriod", ".RestartPolicy.Delay")
+_ZERO_IS_NO_DEFAULT = (
+    *(".Replicas", ".MaxConcurrent", ".TotalCompletions", ".Parallelism", ".RestartPolicy.Delay"),
+    *(".StopGracePeriod", ".Init", ".SwapBytes", ".MemorySwappiness", ".File.Mode"),
+    ".TaskHistoryRetentionLimit",
+)
 
 
 class FieldChange(msgspec.Struct, frozen=True, rename="pascal"):
@@ -35,6 +39,8 @@ def service_diff(before: ServiceSpec | None, after: ServiceSpec | None) -> tuple
 
 def changed_paths(before: Any, after: Any) -> list[str]:
     """The paths to all fields in which two specs of any kind differ."""
+    if isinstance(before, ServiceSpec):
+        return [change.path for change in service_diff(before, after)]
     return [
         change.path for change in _differences("", msgspec.to_builtins(before), msgspec.to_builtins(after))
     ]
@@ -55,7 +61,7 @@ def _plain(spec: ServiceSpec | None) -> Any:
 
 
 def _differences(path: str, before: Any, after: Any) -> Iterator[FieldChange]:
-    if not (path.endswith(_ZERO_IS_NO_DEFAULT) and (before or after)):
+    if not path.endswith(_ZERO_IS_NO_DEFAULT):
         before, after = _empty(before), _empty(after)
     if before == after:
         return

@@ -120,6 +120,7 @@ def test_the_difference_of_two_specs_by_meaning() -> None:
     assert [(c.path, c.before, c.after) for c in service_diff(one, other)] == [
         ("Labels.tier", None, "front"),
         ("TaskTemplate.ContainerSpec.Image", "web:1", "web:2"),
+        ("TaskTemplate.ContainerSpec.Init", None, False),
         ("TaskTemplate.ContainerSpec.Mounts.[/data].Type", None, "volume"),
         ("TaskTemplate.ContainerSpec.Mounts.[/data].Source", None, "data"),
         ("TaskTemplate.ContainerSpec.Mounts.[/data].Target", None, "/data"),

@@ -148,7 +148,9 @@ def probe(path: str, arguments: argparse.Namespace) -> None:
         print(json.dumps(answer["Paths"], indent=2))
         return
     if len(answer["Paths"]) < answer["Measured"]:  # too many for a table
-        print(f"{answer['Fine']} of {answer['Measured']} paths are fine")
+        total = len(answer["Nodes"]) * (len(answer["Nodes"]) - 1)
+        unknown = f", {total - answer['Measured']} not measured" if total > answer["Measured"] else ""
+        print(f"{answer['Fine']} of {total} paths are fine{unknown}")
         for bad in answer["Paths"]:
             print(f"{bad['From']} -> {bad['To']}  {_cell(bad)}")
         return

@@ -41,7 +41,7 @@ PAGES = {
     "search": ("logs/shop_web?q=get+-img", "Logs of shop_web"),
     "stacks": ("stacks", "1 stack, 1 with problems"),
     "stack": ("stacks?stack=shop", ""),
-    "network": ("network", "6 of 6 paths between nodes are healthy"),
+    "network": ("network", "6 of 12 paths between nodes are healthy, 6 not measured"),
     "managers": ("managers", "1 of 1 managers are available: no fault tolerance"),
     "what-if": ("what-if", ""),
     "time": ("time?minutes=5", ""),
@@ -150,8 +150,10 @@ def test_a_day(tmp_path: Path) -> None:
                     expect(one.page.locator("h1")).to_have_text(said)
                 if width == 390:
                     assert one.page.locator("header").bounding_box()["height"] < 90
-                    for control in one.page.locator("nav a, button:visible").all():
+                    for control in one.page.locator("nav a, button:visible, .exit, .title > a").all():
                         assert control.bounding_box()["height"] >= 44, "a finger needs that"
+                    for table in one.page.get_by_role("region", name="Affected tasks").all():
+                        assert table.evaluate("one => one.scrollWidth <= one.clientWidth")
                 if PICTURES:
                     one.page.screenshot(path=Path(PICTURES, f"{name}-{scheme}.png"), full_page=True)
                 if name in ("overview", "crashing", "task", "search"):

@@ -36,6 +36,7 @@ from swarm_agent.core.objects.stored.records import (
 from swarm_agent.core.store import Store, View
 
 ROUNDS = 40  # at most; a service settles in far fewer
+EARLIER_UPDATE = Reason(code="earlier-update", nodes=0, text="an earlier update replaces it")
 
 
 class PlanStep(msgspec.Struct, frozen=True):
@@ -91,7 +92,17 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     _run(p, service.id)
     after = filter(_fills_slot, p.view.tasks.by("service", service.id))
     placed = [task if task.node_id else _predict_node(p, task) for task in after]
-    return compare_slots(p.view.base.tasks.by("service", service.id), placed, revision.id)
+    before, stored = list(p.view.base.tasks.by("service", service.id)), p.view.base.services.get(service.id)
+    steps = compare_slots(before, placed, revision.id)
+    if stored is None or stored.revision_id != revision.id:
+        return steps
+    outdated = {task.slot_key for task in before if _fills_slot(task) and task.revision_id != revision.id}
+    return tuple(
+        msgspec.structs.replace(step, reasons=(*step.reasons, EARLIER_UPDATE))
+        if step.slot_key in outdated and step.action in ("replace", "move")
+        else step
+        for step in steps
+    )
 
 
 def list_finished(view: View, holds: Sequence[TaskHold], service: Service, now: int) -> list[Service | Task]:

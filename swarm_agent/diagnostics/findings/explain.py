@@ -169,7 +169,7 @@ def _list_connected_hosts(view: View, tasks: Iterable[Task]) -> set[str]:
 
 def drop_repeated(notes: Iterable[str], findings: Sequence[Finding]) -> list[str]:
     """Leave out the notes that a finding already states."""
-    return [note for note in notes if not any(note in f.what or note.endswith(f.what) for f in findings)]
+    return [note for note in notes if not any(note in f.what or f.what in note for f in findings)]
 
 
 def _explained(

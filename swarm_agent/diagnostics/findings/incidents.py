@@ -133,7 +133,7 @@ def _format_down(view: View, services: Sequence[Service], indirect: Sequence[Fin
         listed, sites = join_names(names[stack]), join_names(dict.fromkeys(own), 2)
         text = f"{listed} ({sites})" if listed and sites else listed or sites
         rows.append(f"{stack and f'{stack}: '}{text}")
-    return rows or ["none"]
+    return rows or ["no service"]
 
 
 def _format_others(found: Sequence[Finding]) -> list[str]:

@@ -121,7 +121,7 @@ def test_power_cut_under_two_stacks_reads_as_one_story(tmp_path):
         project.sleep(100)
         lines, text = read_screen(project, "doctor")
         assert len(lines) <= 25
-        assert "Down: none" in text
+        assert "Down: no service" in text
         assert read_page(project)[1] == ["critical", "warning", "warning"]
         (failover,) = project.call("GET", "/swarm-agent/stacks/shop")["Failovers"]
         at, target, loss = failover["At"], list_owners(project)["shop_data"], failover["LossSeconds"]

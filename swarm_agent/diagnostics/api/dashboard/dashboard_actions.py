@@ -114,7 +114,12 @@ async def _show_applied(facts: SwarmFacts, back: str) -> Response:
 
 
 async def _show_failure(backend: Reader, request: Request, err: SwarmError, back: str, key: str) -> Response:
-    is_refusal = err.http_status < 500 or err.cause_code == Cause.OUT_OF_SEQUENCE
+    if err.cause_code == Cause.OUT_OF_SEQUENCE:  # it has Docker's text and status
+        kind = "node" if back == "nodes" else "service"
+        err = HttpError(409, f"the {kind} has changed since this preview: review it again").with_cause(
+            Cause.OUT_OF_SEQUENCE
+        )
+    is_refusal = err.http_status < 500
     if is_refusal and await _is_unused(backend, request, key):
         return await respond_with_error(request, f"Nothing was changed: {err}", err.http_status, back)
     advice = _ASK_AGAIN if key and not is_refusal else _CHECK_FIRST

@@ -12,6 +12,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.leader.revision_writes import digest_moves
 from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.control.plan import EARLIER_UPDATE
 from swarm_agent.core.http.server import HttpError, Request
 from swarm_agent.core.objects.commands import (
     AnyCommand,
@@ -136,9 +137,16 @@ async def _preview_service(
         command=shell,
         ansible=ansible,
         warnings=tuple(plan.get("Warnings") or ()),
-        notes=tuple(_describe_effect(one) for one in effects if one["Message"]),
+        notes=(*(_describe_effect(one) for one in effects if one["Message"]), *_note_earlier_update(changes)),
         changes=tuple(_describe_change(one) for one in changes if one["Changes"] and form["do"] != "restart"),
     )
+
+
+def _note_earlier_update(changes: Iterable[Json]) -> list[str]:
+    steps = (step for change in changes for step in change.get("Placement") or ())
+    number = sum(one["Code"] == EARLIER_UPDATE.code for step in steps for one in step.get("Reasons") or ())
+    note = f"Of these tasks, {number} would change anyway when the service's update continues."
+    return [note] if number else []
 
 
 def _describe_effect(effect: Json) -> str:

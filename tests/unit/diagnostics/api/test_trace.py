@@ -71,6 +71,6 @@ def test_paths_of_many_hosts_are_told_only_if_they_are_bad(
         assert table.splitlines()[1].split() == ["host1", "-", "0.30", "lost"]
         monkeypatch.setattr("swarm_agent.diagnostics.api.examination.MOST_PATHS", 1)
         told = await swarmctl(home, capsys, "net", "probe")
-        assert told.splitlines() == ["1 of 2 paths are fine", "host1 -> host3  lost"]
+        assert told.splitlines() == ["1 of 6 paths are fine, 4 not measured", "host1 -> host3  lost"]
 
     play(tmp_path, story)

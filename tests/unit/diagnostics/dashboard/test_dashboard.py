@@ -26,8 +26,10 @@ from swarm_agent.core.objects.limits import DASHBOARD_VIEWERS
 from swarm_agent.diagnostics.dashboard import operations, pages
 from swarm_agent.diagnostics.dashboard.layout import MOST_ROWS
 from swarm_agent.diagnostics.dashboard.plots import element
+from swarm_agent.diagnostics.findings.explain import drop_repeated
 from swarm_agent.diagnostics.leader.doctor import Diagnosis
 from swarm_agent.diagnostics.views import overview
+from swarm_agent.status.findings import finding
 from swarm_agent.wiring.api import ROUTES
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
@@ -171,6 +173,8 @@ def test_of_many_hosts_only_bad_paths_are_shown() -> None:
     ).decode()
     assert "1521 of 1560 paths between nodes are healthy" in text
     assert text.count("lost</span>") == 39
+    partial = {"Nodes": names[:3], "Paths": paths[:2], "Findings": [], "Measured": 2, "Fine": 2}
+    assert "2 of 6 paths between nodes are healthy, 4 not" in operations.network((), partial, found).decode()
 
 
 def test_plots(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -335,3 +339,16 @@ def test_text_stays_text(text: str) -> None:
     made = element("p", text, title=text)
     assert made.count("<") == 2
     assert made.count('"') == 2
+
+
+def test_note_that_repeats_a_finding_with_its_remedy_is_dropped():
+    found = finding(
+        "VOLUME_MOVED",
+        "host1",
+        "volume db of db.1",
+        "db.1: empty copy",
+        quoted="db",
+        quoted_node="n",
+        scope="",
+    )
+    assert drop_repeated([f"{found.what}; {found.do}", "other"], [found]) == ["other"]

@@ -119,9 +119,8 @@ def test_a_plan_that_is_no_longer_true_is_refused(tmp_path: Path) -> None:
         _, form = await planned(home, do="scale", service="web", replicas="0")
         await update(home, image("web:2"))
         status, text, _ = await asyncio.to_thread(send, home, "POST", DO, **form)
-        assert status == 500
-        assert "Nothing was changed" in text
-        assert "out of sequence" in text
+        assert status == 409
+        assert "Nothing was changed: the service has changed since this preview" in text
         assert (await home.get("/services/web"))["Spec"]["Mode"] == {"Replicated": {"Replicas": 3}}
 
     play(tmp_path, story)
@@ -176,5 +175,20 @@ def test_the_door_takes_forms_of_its_own_pages_alone(tmp_path: Path) -> None:
 
         with door_to(home) as door:
             await asyncio.to_thread(visit, door)
+
+    play(tmp_path, story)
+
+
+def test_preview_names_the_tasks_of_an_update_in_progress(tmp_path):
+    async def story(home):
+        with_nodes(home)
+        slow = {"UpdateConfig": {"Parallelism": 1, "Delay": 3600 * 10**9}}
+        await create(home, {**SPEC, **slow})
+        path = f"{PAGES}/plan?do=scale&service=web&replicas=4"
+        assert "earlier update" not in (await asyncio.to_thread(send, home, "GET", path))[1]
+        await update(home, {**image("web:2"), **slow})
+        text = (await asyncio.to_thread(send, home, "GET", path))[1]
+        assert "Of these tasks, 2 would change anyway" in text
+        assert text.count("an earlier update replaces it") == 2
 
     play(tmp_path, story)

@@ -2,7 +2,7 @@
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils import _units
+from ansible_collections.swarm.cluster.plugins.module_utils import _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun, parse_lists
 from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
 
@@ -14,7 +14,7 @@ from tests.unit.core.api.test_swarmctl_calls import with_nodes
 SERVICE = {"name": "web", "image": "registry.test/web", "resolve_image": False}
 WEB = {
     "image": "registry.test/web",
-    "environment": {"V": 1.10},
+    "environment": {"V": 1.10, "FILE_MODE": 0o640, "WORKERS": 18},
     "deploy": {"resources": {"limits": {"cpus": 0.5}}},
 }
 SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443, 8000]}")
@@ -27,6 +27,7 @@ SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443
         ("swarm_service", {**SERVICE, "env": {"V": 1.10}, "limits": {"cpus": 0.5}}, ["env.V"]),
         ("swarm_service", {**SERVICE, "args": ["--version", 1.10, True]}, ["args[1]", "args[2]"]),
         ("swarm_service", {**SERVICE, "user": 2013}, ["user"]),
+        ("swarm_service", {**SERVICE, "env": yaml.safe_load("{UMASK: 022, PORT: 8080}")}, ["env.UMASK"]),
         ("swarm_secret", {"name": "pin", "data": 10}, ["data"]),
         (
             "swarm_stack",
@@ -39,13 +40,13 @@ SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443
         (
             "swarm_stack",
             {"name": "shop", "compose": [{"services": {"web": WEB}}], "resolve_image": "never"},
-            ["compose[0].services.web.environment.V"],
+            ["compose[0].services.web.environment.FILE_MODE", "compose[0].services.web.environment.V"],
         ),
     ],
 )
 def test_unquoted_value_is_accepted_with_a_warning(tmp_path, capsys, monkeypatch, module, options, paths):
     warnings = []
-    monkeypatch.setattr(_units, "warn", warnings.append)
+    monkeypatch.setattr(_typed_values, "warn", warnings.append)
     result = {}
 
     async def scenario(home):
@@ -77,7 +78,7 @@ def test_unquoted_value_is_accepted_with_a_warning(tmp_path, capsys, monkeypatch
 )
 def test_entry_whose_value_may_have_changed_causes_a_warning(monkeypatch, typed, expected):
     warnings = []
-    monkeypatch.setattr(_units, "warn", warnings.append)
+    monkeypatch.setattr(_typed_values, "warn", warnings.append)
     entries, problems = parse_lists({"services": [SERVICE | yaml.safe_load(typed)]})
     assert (len(entries), problems, len(warnings)) == (1, [], bool(expected))
     assert all(text.startswith(f"services[0] (web).{expected}") for text in warnings)
@@ -102,6 +103,28 @@ def test_short_form_is_rejected_with_the_right_form(capsys, tmp_path, typed, for
     )
 
 
+@pytest.mark.parametrize(
+    ("typed", "option"),
+    [
+        ("healthcheck: false", "healthcheck"),
+        ("limits: 512", "limits"),
+        ("limits: [a]", "limits"),
+        ("limits: {cpus: .inf}", "limits.cpus"),
+        ("limits: {cpus: 1e999}", "limits.cpus"),
+        ("replicas: .nan", "replicas"),
+        ("replicas: true", "replicas"),
+        ("user: {a: 1}", "user"),
+        ("args: [{--queue: mail}]", "args[0]"),
+        ('env_files: ["a\\0"]', "env_files[0]"),
+        ("mounts: [{target: /a, driver_config: 3}]", "mounts[0].driver_config"),
+    ],
+)
+def test_value_of_a_wrong_shape_is_rejected_by_name(capsys, tmp_path, typed, option):
+    options = SERVICE | yaml.safe_load(typed)
+    assert parse_lists({"services": [options]})[1][0].startswith(f"services[0] (web): {option}: must ")
+    assert run_module(capsys, str(tmp_path / "unused"), "swarm_service", **options)["path"] == option
+
+
 def test_mapping_in_ansibles_own_notation_is_accepted():
     assert parse_lists({"services": [SERVICE | {"publish": ["target_port=80"]}]})[1] == []
 
@@ -115,7 +138,7 @@ def test_binary_config_is_rejected_with_the_remedy(tmp_path):
 @pytest.mark.parametrize("data", [{"user": "hunter2"}, {"hunter2": True}, ["hunter2"]])
 def test_mapping_as_data_gets_a_warning_that_names_to_json(tmp_path, capsys, monkeypatch, data):
     warnings = []
-    monkeypatch.setattr(_units, "warn", warnings.append)
+    monkeypatch.setattr(_typed_values, "warn", warnings.append)
     run_module(capsys, str(tmp_path / "none.sock"), "swarm_secret", name="login", data=data)
     (warning,) = warnings
     assert warning.startswith("data: convert the value with to_json")

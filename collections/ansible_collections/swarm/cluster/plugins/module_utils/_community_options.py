@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
-from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import remove_short_forms
+from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import remove_misfits
 
 Json = dict[str, Any]
 
@@ -94,5 +94,5 @@ class CompatibleModule(PrivateOptionsModule):
     def _load_params(self) -> None:
         super()._load_params()
         self.params, self._errors = translate(self.params, self._foreign)
-        self.params, short_forms = remove_short_forms(self.params, self.argument_spec)
-        self._errors += short_forms
+        self.params, misfits = remove_misfits(self.params, self.argument_spec)
+        self._errors += misfits

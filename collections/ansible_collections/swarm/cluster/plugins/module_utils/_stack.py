@@ -19,8 +19,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils._missing import Miss
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
-from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
+from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user, warn_if_unquoted
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 # The keys of a Compose file whose values are arbitrary text.
 _FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoint", "environment", "labels", "options", "sysctls", "test")

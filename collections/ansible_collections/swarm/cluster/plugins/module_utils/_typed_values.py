@@ -7,18 +7,22 @@ No message repeats a text, which may be secret.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ansible.module_utils.common.validation import check_type_dict
-from ansible_collections.swarm.cluster.plugins.module_utils._units import (
-    warn_about_value,
-    warn_if_unquoted,
-)
+from ansible.module_utils.common.warnings import warn
 
 Json = dict[str, Any]
 
 _WORD_LISTS = ("args", "argv", "entrypoint")
+# Their single values become text.
+_FREE_TEXT = (
+    *("env", "environment", "secret_variables", "labels", "container_labels", "sysctls", "hosts"),
+    *("command", "test", "networks", "options", "driver_options", "preferences"),
+)
+_PERMISSIONS = re.compile("mask|mode|perm", re.IGNORECASE)  # in the name of a variable
 _SECRET_TEXT = ("data", "password", "stdin")
 _NAMES = ("name", "user", "username", "groups", "hostname", "filename", "secret_name", "config_name")
 _EXAMPLES = {
@@ -28,23 +32,66 @@ _EXAMPLES = {
     "mounts": "{source: data, target: /data}",
     "ipam_config": "{subnet: 10.1.0.0/24}",
 }
+_MAPPING_EXAMPLES = {
+    "healthcheck": "{test: [NONE]}",
+    "limits": "{memory: 512M}",
+    "reservations": "{memory: 64M}",
+}
+_MOST = 1 << 63  # of the API's numbers
 _BASE = 60  # of YAML's numbers with a colon
 _USUAL_LOW_PORTS = (21, 22, 25, 53)
 _USUAL_USERS = (range(1100), range(65532, 65535))
 
 
-def remove_short_forms(given: Json, spec: Mapping[str, Json]) -> tuple[Json, list[str]]:
-    """Return the options without lists of Compose's short forms, and an error for each of those.
+def remove_misfits(given: Json, spec: Mapping[str, Json]) -> tuple[Json, list[str]]:
+    """Return the options without those of a wrong shape, and an error for each of those.
 
-    Ansible would refuse them too, but without the option's name or the right form.
+    Ansible would fail without naming the option, or turn a mapping into text in Python's notation.
     """
-    errors = {}
-    for name in (name for name in _EXAMPLES if name in spec and given.get(name) is not None):
-        value = given[name]
+    errors = {
+        name: problem for name in spec for problem in _list_misfits(name, given.get(name), spec[name], name)
+    }
+    options = {name: value for name, value in given.items() if name not in errors}
+    if isinstance(options.get("env"), str) and _is_mapping(options["env"]):  # JSON, or A=1 B=2
+        options["env"] = check_type_dict(options["env"])
+    return options, list(errors.values())
+
+
+def _list_misfits(name: str, value: Any, option: Mapping[str, Any], path: str) -> Iterator[str]:
+    kind = option.get("type", "str")
+    if value is None or kind == "raw" or name in _SECRET_TEXT:
+        return
+    if kind == "list":
         items = value.split(",") if isinstance(value, str) else value if isinstance(value, list) else [value]
-        if not all(map(_is_mapping, items)):
-            errors[name] = f"{name}: must be a list of mappings; write it like [{_EXAMPLES[name]}]"
-    return {name: value for name, value in given.items() if name not in errors}, list(errors.values())
+        if name in _EXAMPLES and "options" in option and not all(map(_is_mapping, items)):
+            yield f"{path}: must be a list of mappings; write it like [{_EXAMPLES[name]}]"
+            return
+        element = {**option, "type": option.get("elements", "raw")}
+        for index, item in enumerate(items):
+            yield from _list_misfits("", item, element, f"{path}[{index}]")
+    elif kind == "dict" and not _is_mapping(value):
+        example = _MAPPING_EXAMPLES.get(name)
+        yield f"{path}: must be a mapping" + (f"; write it like {example}" if example else "")
+    elif kind == "dict":
+        for key, inner in option.get("options", {}).items():
+            yield from _list_misfits(key, check_type_dict(value).get(key), inner, f"{path}.{key}")
+    elif problem := _judge_single(value, kind):
+        yield f"{path}: {problem}"
+
+
+def _judge_single(value: Any, kind: str) -> str:
+    if isinstance(value, (dict, list)):
+        return f"must be a single value, not a {'mapping' if isinstance(value, dict) else 'list'}"
+    if isinstance(value, str) and "\0" in value:
+        return "must not contain a NUL character"
+    if kind in ("int", "float"):
+        try:
+            is_usable = abs(float(value)) < _MOST
+        except (OverflowError, TypeError, ValueError):
+            is_usable = False
+        if isinstance(value, bool) or not is_usable:
+            return "must be a number of at most 18 digits"
+    return ""
 
 
 def _is_mapping(value: Any) -> bool:
@@ -75,6 +122,8 @@ def _warn_about_option(name: str, value: Any, path: str) -> None:
         warn_about_value(path, f"convert the value with to_json or to_yaml: {problem}")
     elif name in (*_WORD_LISTS, *_SECRET_TEXT, *_NAMES):
         warn_if_unquoted(value, path, (bool, float))
+    elif name in _FREE_TEXT:
+        warn_if_unquoted(value, path)
     if name in _WORD_LISTS and isinstance(value, str) and "," in value:
         warn_about_value(path, 'write a list, such as ["--queues=a,b"]: Ansible splits text at each comma')
     elif name in _SECRET_TEXT and _is_integer(value):
@@ -84,6 +133,31 @@ def _warn_about_option(name: str, value: Any, path: str) -> None:
     elif name in ("mode", "tmpfs_mode") and _is_integer(value) and _lacks_leading_zero(value):
         problem = f"without a leading 0, {value} is decimal and gives the permissions 0{value:o}"
         warn_about_value(path, f'put the value in quotes, as in "0440": {problem}')
+
+
+def warn_if_unquoted(value: Any, path: str, kinds: tuple[type, ...] = (float,)) -> None:
+    """Warn about values, also in lists and mappings, that become text after YAML has dropped their spelling.
+
+    Most integers are written as they are read, so one counts only if its name suggests permissions.
+    """
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            if _is_integer(inner) and inner > 1 and _PERMISSIONS.search(str(key)):
+                problem = "YAML reads it as a number, so 022 becomes 18"
+                warn_about_value(f"{path}.{key}", f"put the value in quotes: {problem}")
+            warn_if_unquoted(inner, f"{path}.{key}", kinds)
+    elif isinstance(value, list):
+        for index, inner in enumerate(value):
+            warn_if_unquoted(inner, f"{path}[{index}]", kinds)
+    elif isinstance(value, kinds):
+        change = (
+            "a boolean, so yes becomes True" if isinstance(value, bool) else "a number, so 1.10 becomes 1.1"
+        )
+        warn_about_value(path, f"put the value in quotes: YAML reads it as {change}")
+
+
+def warn_about_value(path: str, problem: str) -> None:
+    warn(f"{path}: {problem}")
 
 
 def warn_about_user(value: Any, path: str) -> None:

@@ -3,36 +3,9 @@
 
 from __future__ import annotations
 
-import re
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, nanoseconds, size, text, text_map
 
-from ansible.module_utils.common.warnings import warn
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.durations import parse_duration
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.sizes import parse_size
-
-
-class Invalid(Exception):
-    """An option's value is invalid. ``path`` names the option as the user wrote it."""
-
-    def __init__(self, path, message):
-        super().__init__("%s: %s" % (path, message))
-        self.path = path
-
-
-def nanoseconds(value, path):
-    """``1m30s``, ``500ms`` or a bare number of seconds."""
-    text = str(value).strip()
-    try:
-        return parse_duration(text + "s" if re.fullmatch(r"\d+(\.\d+)?", text) else text)
-    except ValueError as error:
-        raise Invalid(path, str(error)) from None
-
-
-def size(value, path):
-    """``512M``, ``64MiB`` or a bare number of bytes; K, M and G are powers of 1024, as Docker reads them."""
-    try:
-        return parse_size(str(value).strip(), round)
-    except ValueError as error:
-        raise Invalid(path, str(error)) from None
+__all__ = ["Invalid", "nanoseconds", "size", "text", "text_map"]
 
 
 def nano_cpus(value, path):
@@ -54,31 +27,3 @@ def permissions(value, path):
     if not 0 <= bits <= 0o7777:
         raise Invalid(path, '%r is not an octal number of permissions; write it like "0400"' % (value,))
     return bits
-
-
-def text(value, path):
-    """A string. YAML's booleans and empty values are refused, because their original spelling is lost. Decimal numbers cause a warning."""
-    if isinstance(value, bool) or value is None:
-        raise Invalid(path, "put the value in quotes: YAML reads it as %s" % {None: "nothing"}.get(value, str(value).lower()))
-    if isinstance(value, (dict, list)):
-        raise Invalid(path, "must be a single value, not a %s" % ("mapping" if isinstance(value, dict) else "list"))
-    warn_if_unquoted(value, path)
-    return str(value)
-
-
-def warn_if_unquoted(value, path, kinds=(float,)):
-    """Warn about values, also in lists and mappings, that become text after YAML has dropped their spelling. A value may be secret."""
-    if isinstance(value, (dict, list)):
-        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
-            warn_if_unquoted(inner, ("%s.%s" if isinstance(value, dict) else "%s[%d]") % (path, key), kinds)
-    elif isinstance(value, kinds):
-        change = "a boolean, so yes becomes True" if isinstance(value, bool) else "a number, so 1.10 becomes 1.1"
-        warn_about_value(path, "put the value in quotes: YAML reads it as " + change)
-
-
-def warn_about_value(path, problem):
-    warn("%s: %s" % (path, problem))
-
-
-def text_map(value, path):
-    return {str(k): text(v, "%s.%s" % (path, k)) for k, v in value.items()}

@@ -1,4 +1,4 @@
-"""Names what works differently on several hosts than under ``docker compose``, and what to write instead."""
+"""Condenses the warnings about a file, and notes the volumes of which replicas get separate copies."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects.databases.server_data import may_be_server
 from swarm_agent.core.objects.kept_volumes import list_local_mounts
-from swarm_agent.core.objects.labels.options import PREFIX, SOCKET_LABEL
+from swarm_agent.core.objects.labels.options import PREFIX
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import ContainerSpec, ServiceSpec
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.data.map.homes import shares_one_copy
 from swarm_agent.stacks.compose.fields import ComposeFields
@@ -58,12 +58,6 @@ def _drop_repeats(warnings: Iterable[Remark]) -> Iterable[Remark]:
     return first.values()
 
 
-def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
-    """Note mounts of the Docker socket. Both mappings have the services' keys."""
-    for key, spec in specs.items():
-        _note_docker_socket(services[key], spec)
-
-
 def list_volume_notes(
     stack: str,
     specs: Iterable[ServiceSpec],
@@ -91,13 +85,19 @@ def list_volume_notes(
     }
     for name, keys in sorted(users.items()):
         is_spread = not together.issuperset(keys) and all(defaults.replicas(free[key]) > 1 for key in keys)
-        if "{{" not in name and is_spread:
-            yield note(
-                keys,
-                f"each node has its own volume {name}, so replicas may see different files. To share the "
-                f"files, pin {join_names(keys)} to one node with deploy.placement.constraints: "
-                "[node.hostname == HOST]",
+        if "{{" in name or not is_spread or any(may_be_server(_get_container(free[key])) for key in keys):
+            continue
+        text = f"each node has its own volume {name}, so replicas may see different files"
+        if all(shares_one_copy(free[key]) for key in keys):  # otherwise they may be members of a cluster
+            text += (
+                f". To share the files, pin {join_names(keys)} to one node with "
+                "deploy.placement.constraints: [node.hostname == HOST]"
             )
+        yield note(keys, text)
+
+
+def _get_container(spec: ServiceSpec) -> ContainerSpec:
+    return defaults.container(spec.task_template)
 
 
 def _stays_together(spec: ServiceSpec, given: ComposeFields) -> bool:
@@ -114,22 +114,3 @@ def _has_placement(spec: ServiceSpec) -> bool:
     """Return whether the file already decides where the service's data is."""
     has_label = any(label.startswith((f"{PREFIX}volume", f"{PREFIX}standby-group")) for label in spec.labels)
     return has_label or bool(defaults.constraints(spec.task_template)) or not defaults.is_replicated(spec)
-
-
-def _note_docker_socket(given: ComposeFields, spec: ServiceSpec) -> None:
-    """A global service sees every node, and the socket's label shows that its author knows the rules."""
-    if defaults.is_global(spec) or SOCKET_LABEL in spec.labels or not _mounts_socket(spec):
-        return
-    deployed = given.reading.sources.deployed.get(spec.name or "")
-    if deployed is None or not _mounts_socket(deployed):
-        given.note(
-            "volumes",
-            "the Docker socket lists only the containers of the task's own node. To find all tasks, use the "
-            "program's Swarm support, such as Traefik's swarm provider, and add the constraint node.role == "
-            "manager",
-        )
-
-
-def _mounts_socket(spec: ServiceSpec) -> bool:
-    mounts = defaults.container(spec.task_template).mounts or ()
-    return any(one.type == "bind" and normalise_path(one.source or "") in USUAL_SOCKETS for one in mounts)

@@ -11,7 +11,7 @@ from swarm_agent.core.objects.labels.recommended import DOCKER, RECOMMENDED
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.stacks.compose import backups, own_keys, resources, services, stack_defaults, standbys
-from swarm_agent.stacks.compose.advice import add_advice, condense_warnings
+from swarm_agent.stacks.compose.advice import condense_warnings
 from swarm_agent.stacks.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.stacks.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
 from swarm_agent.stacks.compose.conventions import apply_conventions
@@ -187,7 +187,6 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     standby_settings = standbys.read_standbys(project, names)
     specs = standbys.complete_labels(backups.complete_labels(specs, backup), name, standby_settings)
     data_paths = project.texts(DATA_KEY) or ()
-    add_advice(entries | jobs, specs)
     resources.volumes(names)
     spec = StackSpec(
         services=tuple(specs.values()),

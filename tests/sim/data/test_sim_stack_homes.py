@@ -278,6 +278,7 @@ def test_replicas_that_other_reservations_separate_get_a_note(shop):
     shop.deploy({"web": web, "worker": web})
     assert len({*shop.find_hosts("web"), *shop.find_hosts("worker")}) == 2
     assert "each node has its own volume shop_uploads" in shop.notes
+    assert "to one node" in shop.notes
 
 
 @slow

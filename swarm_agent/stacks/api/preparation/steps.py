@@ -35,7 +35,7 @@ from swarm_agent.stacks.compose.relative.paths import NeededMounts
 from swarm_agent.stacks.compose.relative.sent_files import MountConsent
 from swarm_agent.stacks.compose.sources import Remark, Sources
 from swarm_agent.stacks.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.stacks.planning import renamed_stacks, selection, stack_warnings, start_warnings
+from swarm_agent.stacks.planning import selection, stack_warnings, start_warnings
 
 
 class PreparedStack(NamedTuple):
@@ -186,7 +186,6 @@ class StackPreparation:
         if self._is_managing:
             store = self._backend.store
             warnings += stack_warnings.list_unmet(store, spec)
-            cautions += renamed_stacks.list_warnings(store, project.name, spec)
             cautions += start_warnings.list_exited_workers(store, spec.services)
             spec = replace(spec, origins=validation.list_origins(project))
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services

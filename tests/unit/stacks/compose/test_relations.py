@@ -112,7 +112,7 @@ def test_built_image_stays_built():
     [
         (
             {"volumes": ["data:/data:ro"], "scale": 2},
-            "pin db to one node with deploy.placement.constraints: [node.hostname == HOST]",
+            "each node has its own volume",
         ),
         ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "use localhost"),
     ],
@@ -129,6 +129,13 @@ def test_data_that_the_swarm_keeps_needs_no_advice(volumes):
     project = read(db={"volumes": volumes})
     assert not list_notes(project)
     assert not project.warnings
+
+
+@pytest.mark.parametrize(("image", "notes"), [("mongo:7", 0), ("etcd:3", 0), ("consul:1", 1)])
+def test_members_of_a_cluster_are_not_advised_to_share_files(image, notes):
+    spread = {"replicas": 3, "placement": {"max_replicas_per_node": 1}}
+    project = read(db={"image": image, "volumes": ["data:/data"], "deploy": spread})
+    assert ["pin" in note.text for note in list_notes(project)] == [False] * notes
 
 
 def test_minor_fields_share_one_warning():

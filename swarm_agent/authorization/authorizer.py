@@ -7,7 +7,7 @@ from swarm_agent.access.identities.authentication import authenticate
 from swarm_agent.access.policy.admission import may_start
 from swarm_agent.access.policy.permissions import require_permission
 from swarm_agent.authorization.deployer_commands import check_command
-from swarm_agent.authorization.guard import RequestGuard
+from swarm_agent.authorization.guard import RequestGuard, find_route
 from swarm_agent.core.api.extensions import Authorizer
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -26,6 +26,7 @@ def _check_exec(store: View, task: Task) -> None:
 AUTHORIZER = Authorizer(
     make_guard=RequestGuard,
     authenticate=authenticate,
+    find_route=find_route,
     scope=ScopedBackend,
     check_command=check_command,
     check_exec=_check_exec,

@@ -43,6 +43,9 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
     """
     if isinstance(command, commands.DryRun):
         return check_command(store, identity, command.command)
+    if isinstance(command, commands.CommitDraft):  # each command in the draft has passed here
+        needed = RouteClass.ADMIN if command.dropped or command.deferrable else RouteClass.RELEASER
+        return require(identity, needed, "this")
     if identity.services:
         require(identity, RouteClass.RELEASER, "this")
         return check_release(store, get_scoped_store(store, ReadScope.of(identity)), identity, command)

@@ -68,7 +68,7 @@ class RequestGuard:
         if identity.is_admin:
             return await self._serve_admin(request, path)
         try:
-            route, ids = _authorize(self._backend.extensions.api.routes, identity, request, path)
+            route, ids = find_route(self._backend.extensions.api.routes, identity, request, path)
             _limit(request)
             request.record_refusal = partial(self._refusals.record, request)
             scoped = ScopedBackend(self._backend, identity, request.credential)
@@ -103,7 +103,7 @@ class RequestGuard:
         return error_response(err)
 
 
-def _authorize(
+def find_route(
     routes: RouteTable, identity: Identity, request: Request, path: str
 ) -> tuple[ApiRoute, dict[str, str]]:
     """Return the route of a viewer's or deployer's request, and its ids. Raises AccessRefused."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 
+from swarm_agent.core.api.drafts.registry import Drafts
 from swarm_agent.core.manager.extensions import LeaderLoop, ManagerExtensions
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.manager.manager import Manager
@@ -86,6 +88,7 @@ def build_manager_extensions(environment: FeatureEnvironment) -> ManagerExtensio
         leader_parts=(
             lambda term: DataSurveyor(term.store, term.dispatcher.sessions),
             lambda term: ReplicatedJournal(term.store, term.propose),
+            lambda term: term.cleanup.enter_context(contextlib.closing(Drafts())),
             lambda term: create_doctor(term, FINDING_SOURCES),
         ),
         leader_loops=(

@@ -35,6 +35,7 @@ ROGUE = "tests/sim/core/test_rogue_worker.py::"
 DISCOVERY = "tests/unit/core/discovery/test_discovery_socket.py::"
 IDENTITY = "tests/unit/access/test_request_limits.py::"
 STACK = "tests/unit/stacks/api/test_stack_refusals.py::"
+DRAFT = "tests/unit/core/api/test_drafts.py::"
 REACHED = {
     "JOIN_PORT": GATE,
     "RPC_PORT": "tests/cluster/test_rpc_strangers.py::test_what_they_cost",
@@ -48,6 +49,11 @@ REACHED = {
     "STACK_BODY": f"{STACK}test_oversized_request_is_refused_in_terms_of_the_stack",
     "STACK_BYTES": f"{STACK}test_oversized_stack_is_refused",
     "STACK_SERVICE_BYTES": f"{STACK}test_oversized_service_is_refused",
+    "DRAFTS": f"{DRAFT}test_only_an_admin_opens_a_draft_beyond_the_limit",
+    "DRAFTS_AN_IDENTITY": f"{DRAFT}test_identity_loses_its_least_recently_used_draft",
+    "DRAFT_IDLE_S": "tests/sim/stacks/test_sim_drafts.py::test_draft_expires_after_its_last_request",
+    "DRAFT_BYTES": f"{DRAFT}test_size_is_limited",
+    "DRAFT_BODY": f"{DRAFT}test_size_is_limited",
     "IDENTITY_HEAD": f"{IDENTITY}test_large_query_is_refused",
     "IDENTITY_FILTER_VALUES": f"{IDENTITY}test_large_query_is_refused",
     "IDENTITY_VALUES": f"{IDENTITY}test_large_body_is_refused_before_validation",

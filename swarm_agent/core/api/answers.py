@@ -95,6 +95,13 @@ class EncryptionView(ApiAnswer, frozen=True, kw_only=True):
     reason: str
 
 
+class OpenedDraftView(ApiAnswer, frozen=True, kw_only=True):
+    """New is false if the draft was open already."""
+
+    swarm_id: str = msgspec.field(name="SwarmID")
+    new: bool
+
+
 class LoginView(ApiAnswer, frozen=True, kw_only=True):
     server: str
     username: str

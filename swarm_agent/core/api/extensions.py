@@ -36,6 +36,9 @@ class Authorizer:
     authenticate: Callable[[View, ClientCredential, int], Identity]
     """Finds the identity of an order again on the leader; takes the time."""
 
+    find_route: Callable[[RouteTable, Identity, Request, str], tuple[ApiRoute, dict[str, str]]]
+    """Returns the route of a viewer's or deployer's request for a path, if its role suffices."""
+
     scope: Callable[[Backend, Identity], Reader]
     """Returns what a viewer or deployer may read."""
 

@@ -29,6 +29,7 @@ SECRETS = ManagerModule("core.api.docker.secrets:SECRETS")
 answers = ManagerModule("core.api.answers")
 audit = ManagerModule("core.api.native.audit")
 audit_log = ManagerModule("core.manager.audit")
+drafts = ManagerModule("core.api.drafts.requests")
 logins = ManagerModule("core.api.native.logins")
 logs = ManagerModule("core.api.docker.logs")
 nodes = ManagerModule("core.api.docker.nodes")
@@ -201,6 +202,13 @@ ROUTES = (
           "Store registry credentials", answers.LoggedInView, takes=logins.LoginRequest, dry_run=True),
     route(LEADER, ADMIN, "DELETE /swarm-agent/logins/{id}", logins.parse_remove,
           "Remove registry credentials", status=204),
+    route(LEADER, VIEWER, "PUT /swarm-agent/drafts/{id}", drafts.parse_open,
+          "Open a draft, unless it is open", answers.OpenedDraftView, query=("simulate",)),
+    route(LEADER, VIEWER, "DELETE /swarm-agent/drafts/{id}", drafts.parse_discard,
+          "Discard a draft", status=204),
+    *(route(LEADER, VIEWER, f"{method} /swarm-agent/drafts/{{id}}/{{path}}", drafts.parse_request,
+            "Make a request in a draft; it needs its usual role", Json, headers=LOGIN)
+      for method in ("GET", "POST", "PUT", "DELETE")),
     route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/audit", audit.list_,
           "Get the last 1,000 audit log entries, oldest first", [audit_log.AuditEntry]),
     route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/exec", task_exec.create,

@@ -51,7 +51,7 @@ class ApiRoute(NamedTuple):
     where: Where
     access: RouteClass
     method: str
-    path: str  # with {id} and {exec}
+    path: str  # with {id}, {exec} and {path}
     pattern: re.Pattern[str]
     serve: RouteHandler  # serve(backend, request, **ids), with the decoded parts of the path in braces
     what: str
@@ -80,6 +80,7 @@ def route(
 def _compile(path: str) -> re.Pattern[str]:
     is_image = path.startswith("/distribution/")  # its name has slashes
     wanted = "(?P<wanted>.+)" if is_image else "(?P<wanted>[^/]+)"
+    path = path.replace("{path}", "(?P<path>.+)")  # of a request in a draft
     return re.compile(path.replace("{id}", wanted).replace("{exec}", "(?P<exec_id>[^/]+)"))
 
 

@@ -60,6 +60,10 @@ class WorkQueue(Generic[K]):
         self._at[key] = at
         heapq.heappush(self._timers, (at, key))
 
+    def clear(self) -> None:
+        """Forget all keys, whenever they are due."""
+        self._due, self._timers, self._at = {}, [], {}
+
     def drop(self, unwanted: Callable[[K], bool]) -> None:
         """Remove due keys that match ``unwanted``."""
         self._due = {key: None for key in self._due if not unwanted(key)}

@@ -116,6 +116,7 @@ class Request:
         self.head = head
         self._connection = connection
         self._whole = body if connection is None else None
+        self._is_unmeasured = self._whole is not None
         self.method = head.method.decode()
         self.target = head.target.decode("latin-1")
         try:
@@ -160,6 +161,9 @@ class Request:
         """The whole body; further calls return the same. More than ``most`` bytes are refused."""
         if self._whole is None:
             self._whole = await self._read_body(most)
+        elif self._is_unmeasured and len(self._whole) > most:
+            raise HttpError(413, f"request body is larger than {most >> 20} MiB")
+        self._is_unmeasured = False
         self.check_body(self._whole)
         return self._whole
 

@@ -200,8 +200,9 @@ class Replica:
         return await self.propose_entry(entry)
 
     def _needs_staging(self, groups: tuple[Group, ...]) -> bool:
-        """Only stacks are staged: other writers divide their work, and their rows must fit an entry."""
-        return len(groups) == 1 and _puts(groups, Stack) and staging.needs_parts(groups[0].writes)
+        """Only stacks and drafts are staged: other writers divide their work, and their rows fit an entry."""
+        is_atomic = len(groups) == 1 and (groups[0].key == staging.DRAFT_KEY or _puts(groups, Stack))
+        return is_atomic and staging.needs_parts(groups[0].writes)
 
     async def _stage(self, group: Group) -> Group:
         """Commit a group's writes as parts, and return the group that applies them."""
@@ -209,7 +210,7 @@ class Replica:
             parts = await asyncio.to_thread(staging.split_writes, group.writes, self.now())
             self.store.rehearse_group(Group(group.key, await asyncio.to_thread(staging.join_parts, parts)))
         for part in parts:  # one at a time, so that heartbeats and other entries pass between them
-            await self.propose((Group(group.key, (Put(part, 0),)),))
+            await self.propose((Group("part", (Put(part, 0),)),))
         return Group(group.key, (), tuple(part.id for part in parts))
 
     @contextlib.asynccontextmanager

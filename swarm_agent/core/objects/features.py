@@ -48,6 +48,12 @@ def is_too_old(node: Node) -> bool:
     return bool(node.feature_level or version) and compute_level(node.feature_level, version) < PREVIOUS
 
 
+def has_previous_release(node: Node) -> bool:
+    """Whether the node runs a release before this one. Its level cannot show that, because of pins."""
+    release = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", node.description.agent_version)
+    return release is not None and tuple(map(int, release.groups())) <= _PREVIOUS_RELEASE
+
+
 def describe_too_old(node: Node) -> str:
     about = node.description
     release = f"swarm-agent {about.agent_version.partition('+')[0]}".strip()

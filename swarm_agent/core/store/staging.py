@@ -19,6 +19,7 @@ from swarm_agent.core.store.writes import UnknownEntry, Write
 
 PART_BYTES = 1 << 20  # as one append of Raft
 LIFETIME = 600 * SECOND  # of parts whose leader failed before their last entry
+DRAFT_KEY = "draft"  # of the group that commits a draft
 _LENGTH = 4
 _decoder: msgspec.msgpack.Decoder[Write] = msgspec.msgpack.Decoder(Write)
 

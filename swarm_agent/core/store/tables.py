@@ -201,6 +201,16 @@ class Table(Generic[R]):
     def __len__(self) -> int:
         return len(self.rows)
 
+    def copy_from(self, other: Table[R]) -> None:
+        """Give an empty table the rows of another, without computing their keys again."""
+        self.rows.update(other.rows)
+        for name, index in other._indexes.items():
+            self._indexes[name].update(
+                {key: ids if isinstance(ids, str) else ids.copy() for key, ids in index.items()}
+            )
+        for name, tally in other.tallies.items():
+            self.tallies[name].update(tally)
+
     def put(self, row: R) -> R | None:
         """Store a row; returns the row that it replaces."""
         id_ = row.id

@@ -11,6 +11,7 @@ import pytest
 
 from swarm_agent.access.api.route_classes import is_allowed
 from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
+from swarm_agent.core.api.drafts.serving import is_served
 from swarm_agent.core.api.routing import RouteClass, Where, route
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ContainerSpec, TaskTemplate
 from swarm_agent.core.objects.stored.identity_records import Identity
@@ -33,6 +34,8 @@ CLASSES = {(one.method, one.path): one.access for one in (*ROUTES, *RESTRICTED_R
 ALL_ROUTES = sorted(CLASSES)
 QUERY = "stdout=1&since=1&until=1700000001&verbose=1&status=1&tasks=1&size=1&version=99999&to=1&do=restart"
 QUERY += "&noTokens=1"
+DRAFT, IN_DRAFT = "/swarm-agent/drafts/one", "/swarm-agent/drafts/{id}/{path}"
+DRAFTED = {(one.method, one.path) for one in ROUTES if is_served(one)}
 UNLISTED = [
     ("GET", "/swarm"),  # with the join tokens
     ("GET", "/images/json"),
@@ -149,6 +152,12 @@ def test_no_response_contains_a_marker(tmp_path, name):
                 if not allowed or "what-if" in path:  # each starts a process
                     found = found[:1] if stack == "shop" else []
                 calls += [(method, path, stack, allowed, *call) for call in found]
+        calls[:0] = [
+            (method, IN_DRAFT, stack, allowed, target.replace("/v1.44", DRAFT), body)
+            for method, path, stack, allowed, target, body in calls
+            if (method, path) in DRAFTED and allowed
+        ]
+        assert (await clients.call(name, "PUT", f"{DRAFT}?simulate=1"))[0] == 200
         served = set()
         for method, path, stack, allowed, target, body in calls:
             status, text = await clients.call(name, method, target, body)
@@ -164,7 +173,7 @@ def test_no_response_contains_a_marker(tmp_path, name):
                 served.add((method, path))
         for method, target in UNLISTED:
             assert (await clients.call(name, method, target))[0] == 403, target
-        readable = {r for r in ALL_ROUTES if CLASSES[r] is RouteClass.VIEWER}
+        readable = {r for r in ALL_ROUTES if CLASSES[r] is RouteClass.VIEWER} - {("POST", IN_DRAFT)}
         assert name == "ci" or readable - served == set(), "these routes never showed anything"
         assert ("GET", "/services/{id}/logs") in served
         deploys = name in ("deployer", "ci")

@@ -8,6 +8,7 @@ from collections.abc import Awaitable
 from typing import cast
 
 from swarm_agent.core.api.backend import Backend, Leader, Reader, get_unscoped
+from swarm_agent.core.api.drafts import serving
 from swarm_agent.core.api.extensions import CommandHandlers
 from swarm_agent.core.api.full_disk import check_space
 from swarm_agent.core.api.leader import (
@@ -95,6 +96,8 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
     added = backend.extensions.api.load_manager()
     if order.credential is not None:
         identity = added.require_authorizer().authenticate(backend.store, order.credential, backend.now())
+    if isinstance(order.command, commands.DraftCommand):
+        return await serving.serve(backend, order, identity)
     attempt = WriteAttempt(backend, None if isinstance(order.command, commands.DryRun) else order.key)
     return await attempt.run(lambda: _run_as(backend, order, identity, attempt))
 
@@ -105,7 +108,7 @@ async def _run_as(
     command, added = order.command, backend.extensions.api.load_manager()
     check_space(backend.store, command)
     if identity is None or identity.is_admin:
-        admin = ActingLeader(backend, attempt, order.by, account=order.account)
+        admin = ActingLeader(backend, attempt, order.by, identity, order.account)
         return await admin.run(_run, command, force=order.force)
     authorizer = added.require_authorizer()
     if answer := added.questions.get(type(command)):
@@ -124,23 +127,33 @@ async def at_leader(backend: Reader, request: Request, command: AnyCommand, key:
     """
     bound = await read_key(request, key)
     force = flag(request, "force")
-    return await _send(get_unscoped(backend), request.client, command, request.credential, bound, force=force)
+    sender = request.relayed_for or await _name_sender(backend, request.client, command)
+    return await _send(get_unscoped(backend), sender, command, request.credential, bound, force=force)
+
+
+async def _name_sender(backend: Reader, client: str, command: AnyCommand) -> tuple[str, str]:
+    """Return ``Order.by`` and ``Order.account``. Only a deployment needs the latter, which is slow to find."""
+    own = get_unscoped(backend).store.nodes.get(backend.node_id)
+    host = own.description.hostname if own is not None else backend.node_id
+    may_deploy = isinstance(command, commands.ApplyStack | commands.RollBackStack) or (
+        isinstance(command, commands.RequestInDraft)
+        and command.method == "POST"
+        and "/stacks/" in command.target
+    )
+    account = await find_account(client) if may_deploy else ""
+    return f"{client} on {host}", account and f"{account} on {host}"
 
 
 async def _send(
     backend: Backend,
-    client: str,
+    sender: tuple[str, str],
     command: AnyCommand,
     credential: ClientCredential | None = None,
     key: WriteKey | None = None,
     *,
     force: bool = False,
 ) -> Response:
-    own = backend.store.nodes.get(backend.node_id)
-    host = own.description.hostname if own is not None else backend.node_id
-    is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
-    account = await find_account(client) if is_deployment else ""
-    by, account = f"{client} on {host}", account and f"{account} on {host}"
+    by, account = sender
     order = Order(command, by, credential, account, key, force, get_syntax())
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader
@@ -153,7 +166,10 @@ async def note(backend: Reader, request: Request, did: str) -> bool:
     """Record in the journal and the audit log that a client did this. Return whether the latter has it."""
     log.info("%s: %s", request.client, did)
     try:
-        response = await _send(get_unscoped(backend), request.client, commands.Note(did))
+        command = commands.Note(did)
+        response = await _send(
+            get_unscoped(backend), await _name_sender(backend, request.client, command), command
+        )
     except SwarmError as err:
         log.warning("not in the audit log: %s", err)
         return False

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -12,7 +12,7 @@ from swarm_agent.core.api.leader.extensions import Admission
 from swarm_agent.core.api.resolve import resolve, resolve_as_docker
 from swarm_agent.core.control import kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
-from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
+from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
 from swarm_agent.core.control.left_data import bookkeeping, judge
 from swarm_agent.core.control.orchestrator import data_hold, jobs
@@ -204,6 +204,28 @@ def back_to(
     with _admit(backend.admission, view, changed):
         must_be_free(view, changed)
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)], notices
+
+
+def check_again(backend: Leader, view: View, stored: Service | None, service: Service) -> None:
+    """Raise if the row that a draft has built from ``stored`` is no longer admissible in ``view``."""
+    if (revision := view.revisions.get(service.revision_id)) is None:
+        raise FailedPrecondition("the revision to which it returns no longer exists")
+    must_be_kept(view, revision)
+    if stored is not None:
+        backend.admission.check(view, ServiceTransition(stored, service))
+    with _admit(backend.admission, view, service):
+        must_be_free(view, service)
+        _no_circle(view, service)
+        check_variables(view, revision)
+    check_data_kept(view, service, revision)
+    backend.admission.check(view, DeclaredService(stored, service))
+
+
+def amend(backend: Leader, view: View, service: Service, replaced: Sequence[Service]) -> Service:
+    """Return the service as it is stored by a write that also removes the ``replaced`` ones."""
+    for amendment in backend.admission.amendments:
+        service = amendment(view, service, replaced)
+    return service
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ import msgspec
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.service_rows import (
     acceptable,
+    amend,
     back_to,
     check_data_kept,
     created,
@@ -60,7 +61,7 @@ async def create(backend: Leader, command: CreateService) -> Response:
         service, revision = created(backend, view, id_, spec, command.registry_auth)
         if command.startable:
             backend.admission.check(view, DeclaredService(None, service))
-        service = _amend(backend, view, service, replaced)
+        service = amend(backend, view, service, replaced)
         left[:] = _list_left_by_replaced(backend, replaced, service)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
@@ -94,7 +95,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         changed, revision = updated(
             backend, view, now, spec, command.registry_auth, layout=layout
         )  # secret tracking may have changed ``now``
-        changed = _amend(backend, view, changed, replaced)
+        changed = amend(backend, view, changed, replaced)
         if changed.stopped_at:  # ``docker stack deploy`` and ``docker service scale`` are updates too
             changed = stopping.resume(changed, backend.now())
         if command.startable:
@@ -132,12 +133,6 @@ async def _read_layout(backend: Leader, spec: ServiceSpec, auth: str) -> ImageLa
         if layout := (await read(backend, [spec], {spec.name or "": auth}, "")).get(spec.name):
             return layout
     return None
-
-
-def _amend(backend: Leader, view: View, service: Service, replaced: list[Service]) -> Service:
-    for amend in backend.admission.amendments:
-        service = amend(view, service, replaced)
-    return service
 
 
 def _remove_replaced(store: Store, ids: tuple[str, ...]) -> tuple[View, list[Service]]:

@@ -67,7 +67,7 @@ async def write_spec(
 
 
 class ActingLeader:
-    """A backend that writes for one command of a client. ``identity``: a deployer; None for any admin."""
+    """A backend that writes for one command of a client. ``identity``: None for a client without one."""
 
     def __init__(
         self,
@@ -80,12 +80,13 @@ class ActingLeader:
         self._backend = backend
         self.attempt = attempt
         self._by = by
-        self._deployer = identity
+        self.identity = identity
+        self._deployer = deployer = None if identity is None or identity.is_admin else identity
         self._interruptions = InterruptionGuard(None, is_forced=False)
         self.admission = backend.admission
         self._surveys = [begin(backend) for begin in self.admission.surveys]
         self.author = DeploymentAuthor(
-            client=by, deployer="" if identity is None else identity.id, account=account
+            client=by, deployer="" if deployer is None else deployer.id, account=account
         )
 
     def __getattr__(self, name: str) -> Any:
@@ -117,13 +118,20 @@ class ActingLeader:
         admitted = self.admit(groups)  # first, so that no error tells whether a foreign image exists
         if await self.survey(list(list_starting(self._backend.store, groups))):
             admitted = self.admit(groups)  # a policy may have changed meanwhile
+        return await self.propose_admitted(admitted, did)
+
+    async def propose_admitted(self, admitted: tuple[Group, ...], did: str = "") -> ApplyResult:
         for guard in self.admission.guards:
             admitted = guard(self._backend.store, admitted)
         return await self.attempt.propose(admitted, self._by, did)
 
-    def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
+    def apply_policies(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         for policy in self.admission.policies:
             groups = policy.admit(self._backend.store, groups, self._deployer)
+        return groups
+
+    def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
+        groups = self.apply_policies(groups)
         holds = self._backend.controllers.extensions.task_holds
         return self._interruptions.admit(self._backend.store, holds, groups, self._backend.now())
 

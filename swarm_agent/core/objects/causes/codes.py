@@ -57,6 +57,8 @@ class Cause(StrEnum):
     JOIN_CONTINUES = "join_continues"  # in the background, after the request has timed out
     KEY_REUSED = "key_reused"  # an idempotency key, for a different request
     KEY_EXPIRED = "key_expired"
+    DRAFT_LOST = "draft_lost"
+    DRAFT_OUTDATED = "draft_outdated"  # another write came first, so the draft was not committed
     RESPONSE_LOST = "response_lost"  # the write was applied
     # of a refused change or a warning, besides the reasons of a ``Conflict``
     IN_USE = "in_use"  # another object has the port or route, or uses what is to be removed

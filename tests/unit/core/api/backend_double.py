@@ -16,6 +16,7 @@ from swarm_agent.core.agent.engine.engine_client import Answer, EngineClient
 from swarm_agent.core.api.api_socket import listening_at
 from swarm_agent.core.api.backend import RemoteManager
 from swarm_agent.core.api.cluster_events import ClusterEvents
+from swarm_agent.core.api.drafts.registry import Drafts
 from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.api.router import HEADERS, Api
 from swarm_agent.core.ca.ca import SYSTEM
@@ -118,7 +119,7 @@ class BackendDouble:
         self.transmit_error = ""
         self.notifier_context = NotifierContext(self.store, NODE_ID, self.now, self._transmit)
         self.images: ImageService | None = None
-        self.leader_parts = {VolumeDispatcher: self.volume_dispatcher}
+        self.leader_parts = {VolumeDispatcher: self.volume_dispatcher, Drafts: Drafts()}
         self.paths = {}
         self.registry: dict[str, ImageFacts | None] = {}  # by tag; None: unreadable; others have no facts
         self.registry_reads: list[tuple[str, tuple[str, ...]]] = []

@@ -107,6 +107,8 @@ def test_every_change_has_one() -> None:
     }
     assert left == {
         "/swarm-agent/plan",
+        "/swarm-agent/drafts/x",
+        "/swarm-agent/drafts/x/(?P<path>.+)",
         "/swarm-agent/services/plan",
         "/swarm-agent/volumes/x/restore-plan",
         "/swarm-agent/rebalance",

@@ -68,6 +68,7 @@ def test_command_of_absent_feature_is_refused():
 
 def test_each_command_has_one_handler():
     handled = [*COMMANDS, *MANAGER_API.commands, *MANAGER_API.questions]
+    handled += commands.DraftCommand.__subclasses__()
     assert sorted(handled, key=str) == sorted(get_args(commands.AnyCommand), key=str)
 
 

@@ -42,7 +42,7 @@ CALLS = {
 
 
 def path_of(route: Any) -> str:
-    return shape(route).replace("{}", "{id}", 1).replace("{}", "{exec}")
+    return shape(route).replace("{}", "{id}", 1).replace("{}", "{exec}").replace("(?P<path>.+)", "{path}")
 
 
 def test_every_route_is_described() -> None:
@@ -142,7 +142,7 @@ def test_answers_fit(tmp_path: Path) -> None:
             if (
                 method != "GET"
                 or isinstance(call.gives, str)
-                or any(f"/{word}/" in path for word in ("exec", "runs", "engine"))
+                or any(f"/{word}/" in path for word in ("exec", "runs", "engine", "drafts"))
             ):
                 continue
             if path.endswith("/backups"):  # needs a node's session

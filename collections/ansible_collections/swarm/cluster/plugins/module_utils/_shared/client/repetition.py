@@ -23,15 +23,16 @@ FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # firewalls limit the rate of SSH logins
 FRESH_S = 60.0  # the swarm refuses a key whose index is too old
 _LEADER_PATHS = re.compile(
     r"/(services|secrets|configs|nodes|swarm/update|networks/(?!prune$)[^/]+$"
-    r"|swarm-agent/(acme|certificates|configs|declare|departures|dry-run|identities|logins|mutes|notifications|plan"
-    r"|policies|rebalance|restored-data|secrets|services(?!/control/progress)|stacks|state-backup"
-    r"|trusted-fronts|volumes|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
+    r"|swarm-agent/(acme|certificates|configs|declare|departures|drafts|dry-run|identities|logins|mutes"
+    r"|notifications|plan|policies|rebalance|restored-data|secrets|services(?!/control/progress)|stacks"
+    r"|state-backup|trusted-fronts|volumes"
+    r"|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
 )
 _READING_POSTS = re.compile(
     r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress"
     r"|runs/[^/]+/renew)$"
 )
-_DRAFT = re.compile(r"^/swarm-agent/drafts/[^/]+(?=/(?!commit$))")
+_DRAFT = re.compile(r"^(/swarm-agent/drafts/[^/]+(?=/))+")
 
 
 def _get_route(target: str) -> str:

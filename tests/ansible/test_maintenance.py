@@ -145,8 +145,8 @@ def test_rehearsal_is_reported_and_checked_although_it_plans_no_removal(run):
     async def scenario(cluster):
         backend = cluster.home.backend
         backend.put(replace(backend.store.cluster, rehearsal=rehearsal.ISOLATED))
-        for step in ("report", "check_movable"):
-            assert await cluster.step(step) == {"changed": False, "warnings": []}
+        assert await cluster.step("report") == {"changed": False, "warnings": []}
+        assert not (await cluster.step("check_movable")).get("failed")
 
     run(scenario, mounts=[])
 

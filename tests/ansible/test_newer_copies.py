@@ -3,7 +3,6 @@
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils._former_nodes import list_held_volumes
 
 from swarm_agent.cli.volumes import backups as volume_backups
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
@@ -174,7 +173,7 @@ def test_copy_from_before_the_backup_does_not_prevent_the_advice_for_a_lost_node
     with pytest.raises(ApiError) as refusal:
         story.run(story.cluster.api("DELETE", node))
     code, output = story.follow(str(refusal.value).replace("STACK", "shop"), "stack restore")
-    assert (code, output.endswith("then pass --force. Add --lost, which spares the healthy volumes\n")) == (
+    assert (code, output.endswith("then pass --force\n")) == (
         2,
         True,
     )
@@ -182,8 +181,7 @@ def test_copy_from_before_the_backup_does_not_prevent_the_advice_for_a_lost_node
     assert down["Do"].endswith("swarmctl help NODE_DOWN")
     assert story.follow(story.read_advice(FILES), "stack restore")[0] == 0
     assert story.has_later_writes(FILES)
-    volumes = story.run(story.cluster.api("GET", "/swarm-agent/volumes"))
-    assert not list_held_volumes(volumes, node.removeprefix("/nodes/"))
+    assert not story.run(story.cluster.api("GET", f"/swarm-agent{node}/data"))["Held"]
     story.run(story.cluster.api("DELETE", node))
 
 
@@ -240,7 +238,7 @@ def test_module_refuses_an_unrecorded_copy_and_warns_of_a_kept_one(begin, swarm)
     assert "the copy on w1 may be newer" in result["warnings"][0]
     story.rejoin()
     message = swarm.run("swarm_volume_restore", name=FILES, force=True)["msg"]
-    assert message.endswith(f"set force=true, name={FILES} and replace=true")
+    assert message.endswith(f"set force: true, name: {FILES} and replace: true")
     result = swarm.run("swarm_volume_restore", name=FILES, force=True, replace=True, check=True)
     assert (result["volumes"], len(result["warnings"])) == ([FILES], 1)
     assert story.follow(message)[0] == 0

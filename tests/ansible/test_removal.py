@@ -48,10 +48,16 @@ class Site(Swarm):
         assert message.endswith(f"run: docker node rm --force {self.node_id}")
         return message
 
-    def follow(self, message):
-        for name, node in re.findall(r"swarmctl volume move (\S+) (\S+)$", message, re.MULTILINE):
-            self.sim.run(self.cluster.api("POST", f"/swarm-agent/volumes/{name}/move", {"Node": node}))
+    def move(self):
+        for name in list(self.cluster["w1"].engine.volumes):
+            self.sim.run(self.cluster.api("POST", f"/swarm-agent/volumes/{name}/move", {"Node": "w2"}))
             self.sleep(20)
+
+    def follow(self, message):
+        (node,) = re.findall(r"To keep the data, run: swarmctl node remove (\S+)$", message, re.MULTILINE)
+        self.sim.run(self.cluster.api("POST", "/swarm-agent/departures", {"Absent": [node]}))
+        self.sleep(60)
+        assert self.cluster.store.nodes.get(node) is None
 
     def remove(self):
         assert not self.step("check_movable").get("failed")
@@ -89,7 +95,7 @@ def site(monkeypatch, capsys, tmp_path):
     ],
     ids=["named", "scaled-to-zero", "two-writers", "kept-and-scaled-down", "project-files"],
 )
-def test_host_is_removed_only_after_the_advised_moves(site, tmp_path, services, replicas):
+def test_host_is_removed_by_the_advised_command_with_its_data(site, tmp_path, services, replicas):
     site.start(services, tmp_path)
     site.scale(replicas)
     assert "Its tasks wait for this node" in site.step("report")["warnings"][0]
@@ -97,7 +103,6 @@ def test_host_is_removed_only_after_the_advised_moves(site, tmp_path, services, 
         name: list(site.volumes.storages["w1"].read(name)) for name in site.cluster["w1"].engine.volumes
     }
     site.follow(site.refuse())
-    site.remove()
     site.scale(services["db"].get("deploy", {}).get("replicas", 1))
     for name, rows in written.items():
         moved = site.volumes.storages["w2"].read(name)
@@ -108,18 +113,20 @@ def test_host_is_removed_only_after_the_advised_moves(site, tmp_path, services, 
 @pytest.mark.slow
 def test_removal_warns_of_diverged_copies(site, tmp_path):
     site.start({"db": DB}, tmp_path)
-    site.follow(site.refuse())
-    assert not site.step("check_movable").get("warnings")
+    site.move()
+    assert site.step("check_movable")["warnings"] == ["w1 keeps earlier copies of volumes: shop_data"]
     for node in ("w1", "w2"):
         site.sim.run(site.cluster.api("POST", "/swarm-agent/volumes/shop_data/use", {"Node": node}))
         site.sleep(20)
-    assert "the current copies may lack: shop_data." in site.step("check_movable")["warnings"][0]
+    assert "ones may lack. The swarm stops tracking them: shop_data" in str(
+        site.step("check_movable")["warnings"]
+    )
 
 
 def test_obstacle_to_a_move_is_named(site, tmp_path):
     site.start({"db": DB | {"deploy": {"placement": {"constraints": ["node.hostname==w1"]}}}}, tmp_path)
-    assert "Volume shop_data cannot move yet: shop_db.1 cannot run on w2" in site.refuse()
-    assert "No other node is active" in site.refuse(nodes=[site.cluster["w2"].node_id])
+    assert "shop_db.1 cannot run on w2" in site.refuse()
+    assert "on w2" not in site.refuse(nodes=[site.cluster["w2"].node_id])
 
 
 def test_volume_that_no_task_waits_for_only_causes_a_warning(site, tmp_path):

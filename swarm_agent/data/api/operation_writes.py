@@ -14,6 +14,7 @@ from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects import backup_choice
+from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import (
     ListVolumeBackups,
     QueryVolumes,
@@ -271,5 +272,6 @@ async def read_backups(backend: Leader, name: str, backup: BackupPolicy) -> tupl
         node.id, add_credentials(store, step, backup), LIST_TIMEOUT_S
     )
     if report.error:
-        raise FailedPrecondition(f"cannot list backups on {node.description.hostname}: {report.error}")
+        refusal = FailedPrecondition(f"cannot list backups on {node.description.hostname}: {report.error}")
+        raise refusal.with_cause(decoder.decode_listing_error(report.error))
     return report.backups

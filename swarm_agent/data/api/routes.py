@@ -11,6 +11,7 @@ departure_views = ManagerModule("data.departures.requests")
 departures = ManagerModule("data.api.departures")
 one_off = ManagerModule("data.api.one_off")
 one_off_writes = ManagerModule("data.api.one_off_writes")
+removal_checks = ManagerModule("data.api.removal_checks")
 volume_operations = ManagerModule("data.api.volume_operations")
 volume_views = ManagerModule("data.api.volume_views")
 volumes = ManagerModule("data.api.volumes")
@@ -68,6 +69,12 @@ ROUTES = (
           "Get the progress of the nodes that are leaving", departure_views.DeparturesView),
     route(LEADER, ADMIN, "DELETE /swarm-agent/departures", departures.parse_cancel,
           "Cancel the departure of some nodes, or of all", departure_views.DeparturesView, query=("node",)),
+    route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/data", removal_checks.check_data,
+          "Get the data that a drain or a forced removal leaves on a node", removal_checks.NodeDataView,
+          query=("leaving", "reachable", "drained")),
+    route(MANAGER, ADMIN, "GET /swarm-agent/proxy-loss", removal_checks.check_proxies,
+          "Check whether routes would lose their last proxy host", removal_checks.ProxyLossView,
+          query=("leaving",)),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/runs", one_off.parse_create,
           "Prepare a one-off task; remove the service with the returned ID afterwards", answers.CreatedView,
           takes=one_off.OneOffRequest, status=201),

@@ -538,7 +538,7 @@ def show_claim(view: View, claim: VolumeClaim) -> VolumeClaimView:
     return VolumeClaimView(
         former=not _is_present(view, claim) or msgspec.UNSET,
         anonymous=bool(mount and mount.target in paths),
-        awaited=bool(service and task and (claim.pending or claims.is_awaited(view, service, task, claim))),
+        awaited=claims.is_next_awaited(view, claim),
         service=claim.service,
         slot=claim.slot,
         node_id=claim.current.node_id,

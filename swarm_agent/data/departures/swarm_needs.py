@@ -10,6 +10,7 @@ from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL, is_proxy
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.departure_records import ABSENT
 from swarm_agent.core.objects.stored.records import Node, Service
+from swarm_agent.core.store import View
 from swarm_agent.data.departures.data import join_names
 from swarm_agent.data.departures.model import DepartureObstacle, DepartureScope
 from swarm_agent.data.failover import standby_needs
@@ -42,12 +43,28 @@ def _is_down(scope: DepartureScope, node_id: str) -> bool:
     return bool(lost_node(scope.view.nodes.get(node_id)))
 
 
+def describe_proxy_loss(view: View, leaving: Container[str]) -> str:
+    """Return which routes would lose their last working proxy host with these nodes; "" if none would."""
+    proxies = _list_proxies(view)
+    routed = sorted(one.spec.name or "" for one in view.services.all() if HOSTS_LABEL in one.spec.labels)
+    if not (routed and proxies) or any(node.id not in leaving for node in proxies):
+        return ""
+    hosts = sorted(node.description.hostname for node in proxies)
+    return f"without the proxy on {join_names(hosts)}, no host would serve the routes of {join_names(routed)}"
+
+
+def _list_proxies(view: View) -> list[Node]:
+    return [node for node in view.nodes.all() if is_proxy(node.spec.labels) and not lost_node(node)]
+
+
 def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
     """Yield what else the swarm loses with the node."""
     view, host, staying = scope.view, node.description.hostname, scope.list_staying()
-    is_last_proxy = is_proxy(node.spec.labels) and not any(is_proxy(one.spec.labels) for one in staying)
-    if is_last_proxy and any(HOSTS_LABEL in service.spec.labels for service in view.services.all()):
-        yield f"{host} is the last proxy host, so no host will serve the routes after it has left"
+    is_first_proxy = node.id == min(
+        (one.id for one in _list_proxies(view) if one.id in scope.leaving), default=""
+    )
+    if is_first_proxy and (loss := describe_proxy_loss(view, scope.leaving)):
+        yield loss
     if all(_is_down(scope, id_) for id_ in scope.leaving) and node.id == min(scope.leaving):
         # These refuse only the removal of a node that is up.
         yield from standby_needs.list_shortfalls(view, {one.id for one in staying}, offers_opt_out=False)

@@ -167,8 +167,9 @@ def check_tool(node: Node, tool: str) -> None:
     if not managed.is_ready(node):
         raise FailedPrecondition(f"node {host} is {node.status.state.word}")
     if tool and tool not in node.description.volume_tools:
-        missing = "btrfs pool: see docs/failover.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
-        raise FailedPrecondition(f"node {host} has no {missing}")
+        if tool == "btrfs":
+            raise FailedPrecondition(f"node {host} has no btrfs pool: see docs/failover.md")
+        raise FailedPrecondition(f"node {host} has no {tool} for volumes: {ENABLE}").with_cause(Cause.NO_TOOL)
 
 
 def check_followers(writers: list[VolumeUser], name: str) -> None:

@@ -358,6 +358,14 @@ def format_backup_restore(view: View, volume: ManagedVolume) -> str:
     return command
 
 
+def format_restore_options(view: View, volume: ManagedVolume) -> str:
+    """Return the instruction of ``format_backup_restore`` with the options of the module."""
+    group = _list_group(view, volume)
+    is_alone = any(_is_healthy(view, one) for one in group[1:]) or _list_unsaved_companions(view, group)
+    options = f"force: true, {'alone: true, ' if is_alone else ''}name: {volume.id} and replace: true"
+    return f"make sure that {volume.hostname} does not use the volume, and set {options}"
+
+
 def _list_unsaved_companions(view: View, group: list[ManagedVolume]) -> list[str]:
     """Return the volumes that have joined the first one's backups since the last of them."""
     return [one.id for one in group[1:] if group[0].last_backup and not _has_backup(view, one)]

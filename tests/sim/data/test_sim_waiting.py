@@ -280,7 +280,7 @@ def test_a_node_with_the_only_copy_of_a_global_volume_is_not_removed(site):
     )
     site.project.sleep(10)
     refusal = site.project.apply("swarm_maintenance", node=site.cluster["w1"].node_id, step="check_movable")
-    assert "w1 was not removed: volume data of the global service agent" in refusal["msg"]
+    assert "only current copy of volume data.\nvolume data of the global service agent" in refusal["msg"]
     site.cut_power(site.cluster["w1"])
     result = site.project.run("node remove --lost --yes w1")
     assert result.code
@@ -297,7 +297,7 @@ def test_the_playbooks_report_and_await_a_replica_with_a_directory(site):
 
     assert "host path /srv/app. Its tasks wait for this node" in str(step("report")["warnings"])
     assert list(step("start")["replicas"].values()) == [1]
-    (command,) = re.findall(r"swarmctl (volume use .*)", step("check_movable")["msg"])
+    (command,) = re.findall(r"swarmctl (volume use .*--allow-empty)", step("check_movable")["msg"])
     site.project.succeed(command.replace("NODE", ({"w1", "w2"} - {host.name}).pop()))
     site.project.sleep(15)
     assert not step("check_movable").get("failed")

@@ -11,7 +11,7 @@ from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
 from swarm_agent.core.objects.stored.records import NodeStatus
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
-from swarm_agent.data.departures import controller, finality, losses, requests
+from swarm_agent.data.departures import controller, finality, losses, requests, swarm_needs
 from swarm_agent.data.departures.plan import plan_departures
 from swarm_agent.wiring.control import CONTROL
 from tests.lib import by_kind
@@ -319,6 +319,17 @@ def test_last_proxy_of_a_route_gets_a_warning(world, proxies, labels, count):
         world.edit(world.node(name), spec=NodeSpec(labels={PROXY_LABEL: "true"}))
     world.declare("web", labels=labels and labels | label("http.port=80"))
     assert len(world.plan(ABSENT).notes) == count
+    assert bool(swarm_needs.describe_proxy_loss(world.store, [world.node("n1").id])) == bool(count)
+
+
+@pytest.mark.parametrize(("down", "is_lost"), [("n2", True), ("n1 n2", False)])
+def test_proxy_that_is_down_serves_no_route(world, down, is_lost):
+    for name in ("n1", "n2"):
+        status = NodeStatus(state=NodeState.DOWN if name in down else NodeState.READY)
+        world.edit(world.node(name), spec=NodeSpec(labels={PROXY_LABEL: "true"}), status=status)
+    world.declare("web", labels={HOSTS_LABEL: "example.com"} | label("http.port=80"))
+    loss = swarm_needs.describe_proxy_loss(world.store, [world.node("n1").id])
+    assert loss == "without the proxy on n1, no host would serve the routes of web" * is_lost
 
 
 @pytest.mark.parametrize(("since", "seconds"), [(0, None), (NOW - 2 * SECOND + 1, 1), (NOW + SECOND, 0)])

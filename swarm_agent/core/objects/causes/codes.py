@@ -66,6 +66,8 @@ class Cause(StrEnum):
     EMPTY_START = "empty_start"  # a new service would start without the data of the one that it replaces
     DELETES_DATA = "deletes_data"
     MAY_BE_WRITING = "may_be_writing"  # a task on a node that is down may still use the data
+    NO_TOOL = "no_tool"  # a node lacks a program for volumes, which the playbook can install
+    NO_REPOSITORY = "no_repository"  # the storage has confirmed that a volume has no backups
     OPENS_PORT = "opens_port"  # a private port becomes public
     # of a refused change that has no closer cause
     INVALID = "invalid"

@@ -20,6 +20,11 @@ def decode_task_error(error: str) -> str:
     return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""
 
 
+def decode_listing_error(error: str) -> str:
+    """Return the cause in a node's report that it cannot list a volume's backups."""
+    return Cause.NO_REPOSITORY if re.search(r"repository \S+ does not exist$", error) else ""
+
+
 def reports_missing_image(task_error: str) -> bool:
     return "No such image: " in task_error  # the text of Docker
 

@@ -36,6 +36,7 @@ from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.core.store import View
@@ -232,7 +233,8 @@ def find_refusal(view: View, names: Sequence[str], *, despite_kept: bool) -> Res
             despite_kept and _has_only_kept(view, volume)
         ):
             relation = "" if volume.id == name else f"it is backed up together with {volume.id}, of which "
-            instead = f"to continue from the last backup, {advice.format_backup_restore(view, volume)}"
+            word = advice.format_restore_options if get_syntax().is_ansible else advice.format_backup_restore
+            instead = f"to continue from the last backup, {word(view, volume)}"
             return RestoreRemark("newer-copy", volume.id, relation + newer, instead)
     if not healthy:
         return None

@@ -47,17 +47,6 @@ def find_candidates(nodes: list[Json], hosts: list[Json], *, check_mode: bool) -
     ]
 
 
-def list_held_volumes(volumes: list[Json], node_id: str) -> list[str]:
-    """Return the volumes whose data in use, or whose data left behind by a task, is on the node."""
-    return [
-        volume["Name"]
-        for volume in volumes
-        if volume.get("OwnerID") == node_id
-        or any(claim["NodeID"] == node_id for claim in volume["Claims"])
-        or any(c["NodeID"] == node_id and c["State"] in ("current", "previous") for c in volume["Copies"])
-    ]
-
-
 def describe_quorum(nodes: list[Json]) -> str:
     """Return the warning of rule 4, or "" if no manager is down."""
     voters = [node for node in nodes if "ManagerStatus" in node]
@@ -126,7 +115,7 @@ class FormerNodeRemover:
         if is_manager(node):
             self._demote(f"/nodes/{node['ID']}")
             self._demoted.append(node["ID"])
-        if held := list_held_volumes(self._client.get("/swarm-agent/volumes"), node["ID"]):
+        if held := self._client.get(f"/swarm-agent/nodes/{node['ID']}/data")["Held"]:
             return (
                 "does not count towards the quorum, but stays listed because it had the data of volume "
                 f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume or "

@@ -36,5 +36,12 @@ def remove_pin(spec: Json) -> Json:
 
 
 def moves_on_drain(volume: Json, owner: Json) -> bool:
+    """Whether to wait for the volume's move. An upgrade also drains nodes through agents of 0.13."""
     maintenance = (owner["Spec"].get("Labels") or {}).get(MAINTENANCE_LABEL) == "true"
     return volume.get("OnDrain") == "move" and volume["OwnerAvailable"] and not maintenance
+
+
+def list_proxies(nodes: list[Json]) -> list[Json]:
+    """Return the proxy hosts that are not down."""
+    proxies = (one for one in nodes if (one["Spec"].get("Labels") or {}).get("swarm-agent.proxy") == "true")
+    return [one for one in proxies if one["Status"]["State"] != "down"]

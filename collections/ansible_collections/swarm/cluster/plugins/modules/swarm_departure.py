@@ -154,7 +154,7 @@ class DepartureModule:
     def list_obstacles(self, view: Json) -> list[Json]:
         """The obstacles of another request's nodes do not delay the recovery of a lost one."""
         own = {"", *(node["Hostname"] for node in view["Nodes"] if node["ID"] in self.lost)}
-        return [classify(one) for one in view["Obstacles"] if self.absent or one["Node"] in own]
+        return [one for one in view["Obstacles"] if self.absent or one["Node"] in own]
 
     def wait_for_known_states(self) -> None:
         """Wait until a new leader has marked the lost nodes as down or ready.
@@ -261,12 +261,6 @@ class DepartureModule:
         names = [node["Description"]["Hostname"] for node in self.client.get("/nodes") if node["ID"] in ids]
         if names:
             raise ApiError(f"another client has cancelled the removal of {', '.join(names)}")
-
-
-def classify(obstacle: Json) -> Json:
-    """Give the code ``no-tool`` to an obstacle that the agent's role can remove."""
-    lacks_tool = obstacle["Code"] == "no-target" and "swarm_agent_volumes" in obstacle["Text"]
-    return {**obstacle, "Code": "no-tool"} if lacks_tool else obstacle
 
 
 def list_losses(view: Json, ids: list[str], omitted: Collection[str] = ()) -> list[str]:

@@ -127,11 +127,9 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _former_nodes,
-    _last_proxy,
     _leases,
     _maintenance,
     _outcome,
-    _removal,
     _switchover,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
@@ -163,7 +161,7 @@ class MaintenanceModule:
     def __init__(self, module: AnsibleModule) -> None:
         self.module = module
         self.client = _client.Client.of(module)
-        self.is_rehearsal = bool(_client.require_manager(self.client)["Swarm"].get("Rehearsal"))
+        _client.require_manager(self.client)
         self.node_id = module.params["node"]
         self.path = f"/nodes/{self.node_id}"
         self.node = self.client.get(self.path)
@@ -177,120 +175,57 @@ class MaintenanceModule:
         return self.result
 
     def report(self) -> None:
-        found, awaited = [], self.list_awaited()
-        names = {volume["Name"] for volume in awaited}
-        for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}):
-            if _maintenance.moves_on_drain(volume, self.node):
-                continue
-            if volume["Name"] in names or volume["Name"].startswith("/"):
-                continue
-            for copy in volume["Copies"]:
-                if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
-                    found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
-        found += [f"host path {path}" for path in self.list_host_paths() if path not in names]
-        if staying := [volume for volume in awaited if not _maintenance.moves_on_drain(volume, self.node)]:
-            self.module.warn(
-                f"This data stays on {self.hostname}: {_removal.name_data(staying)}. "
-                "Its tasks wait for this node, and do not start on another one."
-            )
-        if found:
-            self.module.warn(
-                f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
-                "Tasks that move to another node start without it."
-            )
-
-    def list_host_paths(self) -> list[str]:
-        """Return the host paths with data. A failure must not prevent a drain or a reset."""
+        """A failure must not prevent a drain or a reset."""
         try:
-            own = [one for one in self.plan_departure()["Nodes"] if one["ID"] == self.node_id]
+            warnings = self.fetch_data()["DrainWarnings"]
         except ApiError as error:
-            self.module.warn(f"Could not list the host paths with data on {self.hostname}: {error}")
-            return []
-        return [name for one in own for name in one["Data"] if name.startswith("/")]
+            warnings = [f"Could not list the data that stays on {self.hostname}: {error}"]
+        for text in warnings:
+            self.module.warn(text)
 
     def check_movable(self) -> None:
-        staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
-        self.refuse_removal(staying)
-        self.check_global_volumes()
-        self.report_diverged()
-        if staying:
-            self.module.warn(
-                f"{self.hostname} is down, and has the only current copy of "
-                f"{_removal.name_data(staying)}. After its removal, the tasks wait until the host joins "
-                "again. swarmctl doctor shows how to continue without the data."
-            )
-
-    def report_diverged(self) -> None:
-        if _former_nodes.is_down(self.node):
-            return
-        if names := _removal.list_diverged(self.client.get("/swarm-agent/volumes"), self.node_id):
-            self.module.warn(
-                f"{self.hostname} has kept copies with data that the current copies may lack: "
-                f"{', '.join(names)}. They stay on the host, but the swarm no longer tracks them once the "
-                "node is removed."
-            )
+        found = self.fetch_data(reachable=self.module.params["reachable"])
+        self.refuse_removal(found["Refusal"])
+        for text in found["RemovalWarnings"]:
+            self.module.warn(text)
 
     def check_moved(self) -> None:
         if not self.module.check_mode:
-            self.refuse_removal(self.list_awaited())
+            self.refuse_removal(self.fetch_data(drained=True)["Refusal"])
 
-    def list_awaited(self) -> list[Json]:
-        """The volumes on the node that tasks would wait for."""
-        return [
-            volume
-            for volume in self.client.get("/swarm-agent/volumes")
-            if _removal.is_owned(volume, self.node_id) or _removal.list_waiting_claims(volume, self.node_id)
-        ]
+    def fetch_data(self, **flags: bool) -> Json:
+        query = {"leaving": ",".join(self.module.params["nodes"]), **flags}
+        return ask(self.client, f"/swarm-agent/nodes/{self.node_id}/data", query)
 
-    def plan_departure(self) -> Json:
-        """Return the leader's plan for the removal of the node and those that leave with it."""
-        if self.is_rehearsal:  # it plans no removal, and has only copies of data
-            return {"Nodes": [], "Obstacles": []}
+    def refuse_removal(self, refusal: str) -> None:
+        if not refusal:
+            return
+        lines = [] if _former_nodes.is_down(self.node) else self.list_obstacles()
+        demotion = f"docker node demote {self.node_id} && " * (self.node["Spec"]["Role"] == "manager")
+        lines.append(f"To give up the data instead, run: {demotion}docker node rm --force {self.node_id}")
+        raise ApiError("\n".join([f"{self.hostname} was not removed: {refusal}", *lines]))
+
+    def list_obstacles(self) -> list[str]:
+        """Return why the leader cannot move the data of the leaving nodes, or else how to move it."""
         leaving = {self.node_id, *self.module.params["nodes"]}
         known = [node["ID"] for node in self.client.get("/nodes") if node["ID"] in leaving]
-        plan: Json = self.client.call("POST", "/swarm-agent/departures", {"plan": "1"}, {"Absent": known})
-        return plan
-
-    def check_global_volumes(self) -> None:
-        """Refuse a reachable node that has the only copy of a global service's volume."""
-        if _former_nodes.is_down(self.node) and not self.module.params["reachable"]:
-            return
-        obstacles = (one for one in self.plan_departure()["Obstacles"] if one["Code"] == "global-volume")
-        if texts := [one["Text"] for one in obstacles if one["Node"] == self.hostname]:
-            raise self.build_refusal(texts)
+        try:
+            plan = self.client.call("POST", "/swarm-agent/departures", {"plan": "1"}, {"Absent": known})
+        except ApiError as error:
+            return [f"The data cannot move: {error}"]
+        texts = [one["Text"] for one in plan["Obstacles"]]
+        return texts or [f"To keep the data, run: swarmctl node remove {self.node_id}"]
 
     def select_stateful(self, services: list[Json]) -> list[Json]:
-        """Return the services with data on the node, whose tasks wait for it during its maintenance."""
-        names = {claim["Service"] for volume in self.list_awaited() for claim in volume["Claims"]}
+        """Return the services to wait for after the maintenance, from fields that agents of 0.13 have too."""
+        names = set()
         for volume in self.client.get("/swarm-agent/volumes"):
+            own = (one for one in volume["Claims"] if one["NodeID"] == self.node_id and not one["Deleted"])
+            names.update(claim["Service"] for claim in own if claim["Awaited"])
             for copy in volume["Copies"]:
                 if (copy["NodeID"], copy["State"]) == (self.node_id, "current"):
                     names.update(copy["Services"])
         return [service for service in services if service["Spec"]["Name"] in names]
-
-    def refuse_removal(self, volumes: list[Json]) -> None:
-        """A lost host's volumes cannot move, and only the managed ones can be recovered."""
-        is_down, is_reachable = _former_nodes.is_down(self.node), self.module.params["reachable"]
-        if is_down and not is_reachable:
-            volumes = [volume for volume in volumes if _removal.is_owned(volume, self.node_id)]
-        if not volumes:
-            return
-        if not is_down:
-            advice = _removal.MoveAdvisor(self.client, self.node, self.module.params["nodes"]).advise(volumes)
-        elif is_reachable:
-            advice = [
-                (
-                    "The node is down. Start its agent with the playbook swarm.cluster.site. Afterwards, "
-                    "this playbook prints the command that moves the data."
-                )
-            ]
-        else:
-            advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
-        raise self.build_refusal([f"it has the only current copy of {_removal.name_data(volumes)}.", *advice])
-
-    def build_refusal(self, lines: list[str]) -> ApiError:
-        override = f"To give up the data instead, run: {_removal.format_override(self.node)}"
-        return ApiError(f"{self.hostname} was not removed: " + "\n".join([*lines, override]))
 
     def switch(self) -> None:
         moved = _switchover.StandbySwitcher(self.module, self.node, self.activate).run()
@@ -451,11 +386,24 @@ def set_silence(module: AnsibleModule) -> list[Json]:
     return silences
 
 
+def ask(client: _client.Client, path: str, query: Json) -> Json:
+    """Return a manager's judgement, which agents of 0.13 cannot give."""
+    try:
+        return dict(client.get(path, query))
+    except ApiError as error:
+        if error.cause != "unknown_route":
+            raise
+        raise ApiError("this needs swarm-agent 0.14: run the playbook swarm.cluster.upgrade") from error
+
+
 def check_proxies(module: AnsibleModule) -> Json:
-    client = _client.Client.of(module)
-    problem = _last_proxy.find_problem(client.get("/nodes"), client.get("/services"), module.params["nodes"])
-    if problem:
-        module.fail_json(msg=problem)
+    query = {"leaving": ",".join(module.params["nodes"])}
+    if refusal := ask(_client.Client.of(module), "/swarm-agent/proxy-loss", query)["Refusal"]:
+        raise ApiError(
+            f"{refusal}, so it was not removed. Put a host into the proxies' group (swarm_proxies by "
+            "default) and run the playbook swarm.cluster.site, or confirm the removal with --extra-vars "
+            "cluster_remove_last_proxy=true"
+        )
     return {"changed": False}
 
 

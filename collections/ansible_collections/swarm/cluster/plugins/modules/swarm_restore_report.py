@@ -112,7 +112,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _client,
-    _last_proxy,
+    _maintenance,
     _outcome,
     _restore_report,
 )
@@ -137,7 +137,7 @@ def has_no_backup(client: Client, item: Json) -> bool:
     try:
         return not client.get(build_path("volumes", item["Volume"], "backups"))
     except ApiError as error:
-        return "repository" in str(error) and str(error).endswith("does not exist")
+        return error.cause == "no_repository"
 
 
 def can_replace(item: Json) -> bool:
@@ -170,7 +170,7 @@ def check_services(services: list[Json], excluded: Json) -> list[Check]:
 
 
 def check_routes(client: Client, excluded: Json, deadline: float) -> list[Check]:
-    addresses = [node["Status"]["Addr"] for node in _last_proxy.list_serving(client.get("/nodes"))]
+    addresses = [node["Status"]["Addr"] for node in _maintenance.list_proxies(client.get("/nodes"))]
     stopped = {
         one["Spec"]["Name"]
         for one in client.get("/services") or ()

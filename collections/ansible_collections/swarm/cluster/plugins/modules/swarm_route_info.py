@@ -97,7 +97,7 @@ acme:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_proxy, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
@@ -118,7 +118,7 @@ def build_url(route: Json) -> str:
 def list_routes(module: AnsibleModule) -> Json:
     client, service = _client.Client.of(module), module.params["service"]
     _client.require_manager(client)
-    has_proxy = bool(_last_proxy.list_serving(client.get("/nodes")))
+    has_proxy = bool(_maintenance.list_proxies(client.get("/nodes")))
     routes = [
         {**route, "URL": build_url(route), "State": compute_state(route, has_proxy=has_proxy)}
         for route in client.get("/swarm-agent/routes")

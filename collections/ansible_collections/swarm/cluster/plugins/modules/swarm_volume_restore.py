@@ -163,8 +163,6 @@ AFTER_WARNING = {
     "newer-copy": ". The restore keeps that copy: see swarmctl volume ls",
 }
 AFTER_REFUSAL = {
-    "newer-copy": "; to restore the backup instead, make sure that {host} does not use the volume, and set "
-    "force=true, {alone}name={name} and replace=true",
     "healthy-companion": ": set name={name} and replace=true to restore both, or alone=true to restore only "
     "the missing one",
     "no-default": ": set backup to an id from swarmctl volume backups",
@@ -228,12 +226,8 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
         return Request(body, [*warnings, *filter(None, [split])], chosen)
     if refusal["Code"] == "healthy":
         return None
-    advice = AFTER_REFUSAL.get(refusal["Code"], "").format(
-        name=refusal["Name"],
-        host=volumes.find(refusal["Name"]).get("Owner"),
-        alone="alone=true, " if "--alone" in refusal["Advice"] else "",
-    )
-    raise ApiError(refusal["Message"] + advice)
+    advice = AFTER_REFUSAL.get(refusal["Code"], "").format(name=refusal["Name"])
+    raise ApiError(refusal["Message"] + (advice or (refusal["Advice"] and f"; {refusal['Advice']}")))
 
 
 def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:

@@ -7,14 +7,14 @@ import json
 import sys
 from collections.abc import Container
 from typing import Any
-from urllib.parse import urlencode
 
-from swarm_agent.cli.client import EXIT_TIMED_OUT, Failed, add_command, call
+from swarm_agent.cli.client import EXIT_TIMED_OUT, CommandClient, Failed, add_command, call
 from swarm_agent.cli.terminal import ProgressRow, confirm, plain
 from swarm_agent.cli.watching import Sight, watch
+from swarm_agent.shared.client import departures
 
-ROUTE = "/swarm-agent/departures"
 TIMEOUT_S = 3600.0
+PAUSE_S = 10.0  # a node that reconnects after a change of leader is an obstacle only for a moment
 _STEPS = {"drain": "draining", "demote": "demoting", "remove": "removing"}
 _GOES_ON = "the removal continues; see swarmctl node status"
 
@@ -24,24 +24,27 @@ Json = dict[str, Any]
 def remove(path: str, arguments: argparse.Namespace) -> None:
     """Show the plan, ask, and follow the removal, which the swarm carries out."""
     body = {"Lost" if arguments.lost else "Absent": arguments.nodes, "LeaveData": arguments.leave_data}
-    plan = call(path, "POST", f"{ROUTE}?plan=1", body)
+    client = CommandClient(path)
+    departures.wait_for_known_states(client, arguments.nodes if arguments.lost else (), arguments.timeout)
+    plan = departures.plan(client, body)
     _print_plan(plan)
     gone = set(arguments.nodes) - {node["Hostname"] for node in plan["Nodes"]}
     removed = {loss["Node"]: loss["NodeID"] for loss in plan["Losses"] if loss["Node"] in gone}
     _print_losses(plan, {*gone, *removed.values(), *(node["ID"] for node in plan["Nodes"])})
-    _check_obstacles(plan, "no node was removed", is_lost=arguments.lost)
+    lost = [node["ID"] for node in plan["Nodes"] if node["Mode"] == "lost"] if arguments.lost else None
+    _refuse(departures.list_obstacles(plan, lost), "no node was removed")
     if arguments.dry_run or not plan["Nodes"]:
         return
     hosts = ", ".join(node["Hostname"] for node in plan["Nodes"])
     asks = plan["Changed"] and not arguments.yes and sys.stdin and sys.stdin.isatty()
     if asks and not confirm(plain(f"remove {hosts} from the swarm? [y/N] ")):
         raise Failed("no node was removed")
-    own = call(path, "GET", "/info")["Swarm"]["NodeID"]
-    started = call(path, "POST", ROUTE, body)
+    own = client.get("/info")["Swarm"]["NodeID"]
+    started = departures.start(client, body)
     if arguments.detach:
         print(_GOES_ON)
     else:
-        _follow(path, started, own, arguments.timeout, is_lost=arguments.lost)
+        _follow(client, started, own, arguments.timeout, is_lost=arguments.lost)
 
 
 def _print_plan(plan: Json) -> None:
@@ -60,37 +63,34 @@ def _print_losses(progress: Json, node_ids: Container[str]) -> None:
             print(plain(loss["Text"]))
 
 
-def _check_obstacles(plan: Json, what: str, *, is_lost: bool) -> None:
-    """The obstacles of absent nodes do not delay a lost one."""
-    ignored = {node["Hostname"] for node in plan["Nodes"] if is_lost and node["Mode"] != "lost"}
-    if texts := [plain(one["Text"]) for one in plan["Obstacles"] if one["Node"] not in ignored]:
-        raise Failed("\n".join([f"{what}:", *texts]))
+def _refuse(obstacles: list[Json], what: str) -> None:
+    if obstacles:
+        raise Failed("\n".join([f"{what}:", *(plain(one["Text"]) for one in obstacles)]))
 
 
-def _follow(path: str, started: Json, own: str, timeout: float, *, is_lost: bool) -> None:
+def _follow(client: CommandClient, started: Json, own: str, timeout: float, *, is_lost: bool) -> None:
     """``own``: the id of the node that answers. If it leaves too, it sees the others until its demotion."""
     hosts = {
         node["ID"]: node["Hostname"] for node in started["Nodes"] if not is_lost or node["Mode"] == "lost"
     }
-    last = started
+    last, unpaused_at = started, 0.0
 
-    def look(_elapsed: float) -> Sight:
-        nonlocal last
+    def look(elapsed: float) -> Sight:
+        nonlocal last, unpaused_at
         try:
-            last = call(path, "GET", ROUTE)
-            ended = hosts.keys() - {node["ID"] for node in last["Nodes"]}
-            listed = call(path, "GET", "/nodes") if ended else ()
+            last, leaving, cancelled = departures.fetch_progress(client, hosts)
         except Failed:
-            if own in hosts and _is_demoted(swarm := call(path, "GET", "/info")["Swarm"]):
+            if own in hosts and _is_demoted(swarm := client.get("/info")["Swarm"]):
                 return _see_own_removal(swarm, last, own, hosts)
             raise
-        _check_obstacles(
-            last, "the removal is paused, and continues once these are resolved", is_lost=is_lost
-        )
-        steps = _list_steps(last)
-        if staying := [hosts[node["ID"]] for node in listed if node["ID"] in ended]:
-            raise Failed(plain(f"the removal of {', '.join(staying)} was cancelled"))
-        if len(ended) < len(hosts):
+        obstacles = departures.list_obstacles(last, hosts if is_lost else None) if leaving else []
+        unpaused_at = unpaused_at if obstacles else elapsed
+        if elapsed >= min(unpaused_at + PAUSE_S, timeout):
+            _refuse(obstacles, "the removal is paused, and continues once these are resolved")
+        if cancelled:
+            raise Failed(plain(f"the removal of {', '.join(cancelled)} was cancelled"))
+        if leaving:
+            steps = _list_steps(last)
             return Sight([ProgressRow(text) for text in steps.values()], steps, hint=_GOES_ON)
         return Sight((), {}, ended=plain(f"removed {', '.join(hosts.values())}"))
 
@@ -134,7 +134,7 @@ def _list_steps(progress: Json) -> dict[str, str]:
 
 
 def show_status(path: str, arguments: argparse.Namespace) -> None:
-    progress = call(path, "GET", ROUTE)
+    progress = call(path, "GET", departures.PATH)
     if arguments.json:
         print(json.dumps(progress, indent=2))
         return
@@ -145,8 +145,8 @@ def show_status(path: str, arguments: argparse.Namespace) -> None:
 
 
 def cancel(path: str, arguments: argparse.Namespace) -> None:
-    result = call(path, "DELETE", f"{ROUTE}?{urlencode([('node', name) for name in arguments.nodes])}")
-    print("cancelled; data that has moved stays where it is" if result["Changed"] else "nothing to cancel")
+    has_changed = departures.cancel(CommandClient(path), arguments.nodes)
+    print("cancelled; data that has moved stays where it is" if has_changed else "nothing to cancel")
 
 
 def register(commands: Any) -> None:

@@ -16,15 +16,13 @@ from swarm_agent.cli.watching import (
     MOST_ROWS,
     DefaultTimeout,
     Sight,
-    poll,
     watch,
 )
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client import changes
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a rebalance has ended
 MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
-LOG_EVERY_S = 5.0
-_SETTLED: Final = ("converged", "rolled back")
 _EXIT_CODES: Final = {"pending": 0, "succeeded": 0, "rolled back": EXIT_ROLLED_BACK}
 _COLOURS: Final = {"converged": "green", "paused": "red", "failed": "red", "rolled back": "red"}
 
@@ -37,11 +35,11 @@ def progress(path: str, names: Sequence[str]) -> list[Json]:
 
 
 def wait_for_change(
-    look: Callable[[str], Json], *, done: str, timeout: float, known: Sequence[str] = ()
+    look: Callable[[Json], Json], *, done: str, timeout: float, known: Sequence[str] = ()
 ) -> None:
     """Show the progress of one change until the swarm has judged it.
 
-    ``look``: gets ``Services`` and ``Outcome``, with its argument added to the query. ``done``: printed if the change
+    ``look``: gets ``Services`` and ``Outcome``, with further query parameters. ``done``: printed if the change
     has succeeded and the other services work too. ``known``: warnings that were printed before.
 
     Raises:
@@ -51,37 +49,29 @@ def wait_for_change(
     try:
         watch_and_warn(watcher.see, timeout, watcher.warnings, known)
     except Failed as err:
-        if watcher.log and err.code != EXIT_INTERRUPTED:
-            print("\n".join(map(escape_controls, watcher.log)), file=sys.stderr)
+        if watcher.follower.log and err.code != EXIT_INTERRUPTED:
+            print(watcher.follower.log, file=sys.stderr)
         raise
 
 
 class _ChangeWatcher:
-    """Formats the outcome of a change. It keeps the log of a task at fault, which a rollback may remove."""
+    """Formats the outcome of a change."""
 
-    def __init__(self, look: Callable[[str], Json], done: str, timeout: float) -> None:
-        self._look, self._done, self._timeout = look, done, timeout
-        self.response = poll(lambda: look(""), timeout)
+    def __init__(self, look: Callable[[Json], Json], done: str, timeout: float) -> None:
+        self._done, self._timeout = done, timeout
+        self.follower = changes.ChangeFollower(look, _format_cause)
         self.warnings: list[str] = []
-        self.log: list[str] = []
         self._elapsed = self._extension_s = 0.0
-        self._logged = ("", 0.0)  # the task whose log was read last, and when
+        self._is_upgrading = False
 
     def see(self, elapsed: float) -> Sight:
-        if self.response["Outcome"].get("Upgrading") and isinstance(self._timeout, DefaultTimeout):
+        if self._is_upgrading and isinstance(self._timeout, DefaultTimeout):
             self._extension_s += elapsed - self._elapsed
         self._elapsed = elapsed
-        if self.response["Outcome"]["State"] == "pending":
-            self._refresh(elapsed)
-        result, services = self.response["Outcome"], self.response["Services"]
-        state, names = result["State"], set(result["Services"])
-        goes_well = state in ("pending", "succeeded") and result["Reason"] != "rolling_back"
-        if result["Log"] and (result["Log"]["Lines"] or not self.log):
-            self.log = format_log(result["Service"], result["Log"])
-        elif state == "superseded" or (goes_well and not result["TaskID"]):
-            self.log = []
-        own = [_accept_rollback(one) if goes_well else one for one in services if one["Name"] in names]
-        others = [one for one in services if one["Name"] not in names and one["State"] not in _SETTLED]
+        response = self.follower.look(elapsed, is_last=elapsed > self._timeout + round(self._extension_s))
+        result, (own, others) = response["Outcome"], changes.split_services(response)
+        state, self._is_upgrading = result["State"], bool(result.get("Upgrading"))
+        own = list(map(_accept_rollback, own)) if changes.goes_well(result) else own
         outages = [one["Outage"] for one in own if one["Outage"]]
         self.warnings[:] = [text for text in list_warnings(own) if text not in outages]
         self.warnings += [f"not part of this change: {step_of(s)}" for s in others]
@@ -104,15 +94,9 @@ class _ChangeWatcher:
         code = _EXIT_CODES.get(state, EXIT_FAILED)
         return Sight(rows_of(own, elapsed), steps, hint, ended, code, outages, round(self._extension_s))
 
-    def _refresh(self, elapsed: float) -> None:
-        task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged
-        is_last = elapsed > self._timeout + round(self._extension_s)
-        wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or is_last
-        # The retry of a service that is not part of the change must not cause a timeout.
-        last = "&retries=own" if is_last else ""
-        self.response = self._look(f"&log=1{last}" if wants_log else "")
-        if wants_log:
-            self._logged = self.response["Outcome"]["TaskID"], elapsed
+
+def _format_cause(outcome: Json) -> str:
+    return "\n".join(map(escape_controls, format_log(outcome["Service"], outcome["Log"])))
 
 
 def _accept_rollback(service: Json) -> Json:

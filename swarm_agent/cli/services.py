@@ -9,7 +9,7 @@ import sys
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.client import CommandClient, Failed, add_command, call
 from swarm_agent.cli.doctor import format_finding
 from swarm_agent.cli.input_files import read_text
 from swarm_agent.cli.lookup import fetch_object, find_tasks
@@ -28,6 +28,7 @@ from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.compose_words import format_variables
 from swarm_agent.shared import hidden_values
+from swarm_agent.shared.client import changes, jobs
 
 _LONG_REASON = 80  # characters
 
@@ -237,10 +238,11 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         print(f"warning: {escape_controls(warning)}", file=sys.stderr)
     print(f"{arguments.service} is being rolled back to revision {arguments.to}")
     if timeout is not None:
-        query = urlencode({"services": arguments.service, "revision": arguments.to})
 
-        def look(more: str) -> Json:
-            (service,) = call(path, "GET", f"/swarm-agent/progress?{query}{more}")
+        def look(query: Json) -> Json:
+            service = changes.fetch_progress(
+                CommandClient(path), arguments.service, revision=arguments.to, **query
+            )
             return {"Services": [service], "Outcome": service["Outcome"]}
 
         done = f"{arguments.service} is at revision {arguments.to}"
@@ -270,8 +272,7 @@ def retry(path: str, arguments: argparse.Namespace) -> None:
 
 def run_job(path: str, arguments: argparse.Namespace) -> None:
     """Run a job again now."""
-    target = f"/swarm-agent/services/{quote(arguments.service, safe='')}/run"
-    started = call(path, "POST", f"{target}?force=1" if arguments.force else target)
+    started = jobs.start_run(CommandClient(path), arguments.service, force=arguments.force)
     for warning in started["Warnings"]:
         print(f"warning: {escape_controls(warning)}", file=sys.stderr)
     print(f"{arguments.service} runs again")

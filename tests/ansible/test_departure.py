@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.action import swarm_departure as action
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
 from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_plan import changes_standbys
 
@@ -23,9 +24,7 @@ HOST_PATH = {"db": DB, "logs": {"image": "web:1", "volumes": ["/srv/logs:/logs"]
 
 @pytest.fixture
 def depart(site, monkeypatch):
-    monkeypatch.setattr(
-        swarm_departure, "time", SimpleNamespace(sleep=site.sleep, monotonic=site.sim.loop.time)
-    )
+    monkeypatch.setattr(polling, "time", SimpleNamespace(sleep=site.sleep, monotonic=site.sim.loop.time))
 
     def run_step(step, mode="absent", **options):
         return site.run("swarm_departure", step=step, **{mode: [site.node_id]}, **options)

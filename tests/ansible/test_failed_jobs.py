@@ -5,6 +5,7 @@ import math
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _workloads
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import in_steps
 
 from swarm_agent.core.objects.enums import TaskState
@@ -86,7 +87,7 @@ def set_availability(swarm, availability):
 
 @pytest.fixture(autouse=True)
 def lists_use_virtual_time(swarm, monkeypatch):
-    monkeypatch.setattr(_workloads, "time", _change.time)
+    monkeypatch.setattr(_workloads, "time", polling.time)
 
 
 @pytest.mark.parametrize("way", WAYS[:-1])

@@ -10,6 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import changes, polling
 
 from swarm_agent.core.objects.features import is_upgraded
 from tests.lib.ansible_modules import run_module
@@ -77,7 +78,7 @@ def swarm(monkeypatch, capsys, tmp_path):
         )
         clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
-        monkeypatch.setattr(_change, "time", clock)
+        monkeypatch.setattr(polling, "time", clock)
         yield found
 
 
@@ -203,13 +204,13 @@ def test_rollback_fails_only_the_run_that_caused_it(swarm, monkeypatch, delay_s)
     """``delay_s``: between the update and the module's next request."""
     options = {"update_config": {"failure_action": "rollback"}}
     swarm.declare("web:1", **options)
-    fetch = _change.fetch_progress
+    fetch = changes.fetch_progress
 
     def fetch_late(*given, **query):
         swarm.sleep(0 if query else delay_s)
         return fetch(*given, **query)
 
-    monkeypatch.setattr(_change, "fetch_progress", fetch_late)
+    monkeypatch.setattr(changes, "fetch_progress", fetch_late)
     assert "rolled back" in swarm.declare("crashes:1", **options)["msg"]
     assert swarm.declare("web:1", **options)["state_text"] == "1 of 1 tasks run"
     assert swarm.declare("web:1", replicas=2, **options)["state_text"] == "2 of 2 tasks run"
@@ -321,7 +322,7 @@ def test_service_with_a_paused_update_is_serving(swarm):
 
 @pytest.mark.parametrize(("state", "is_shown"), [("rolled back", True), ("superseded", False)])
 def test_log_outlives_the_task_that_a_rollback_removes(monkeypatch, state, is_shown):
-    monkeypatch.setattr(_change, "POLL_S", 0)
+    monkeypatch.setattr(polling.time, "sleep", lambda _seconds: None)
     pending = {"State": "pending", "Reason": "crash_loop", "Service": "web", "TaskID": "t1", "Log": LOG}
     rolling = {**pending, "Reason": "rolling_back", "TaskID": "", "Log": None}
     outcomes = [pending, rolling, {**rolling, "State": state}]

@@ -7,7 +7,6 @@ import re
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _change
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 
@@ -90,8 +89,7 @@ def test_stack_is_gathered_once(monkeypatch, capsys, tmp_path):
             Swarm(sim, functools.partial(run_module, capsys, str(tmp_path / "unused"))),
         )
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: swarm.exchange(*request))
-        for module in (polling, _change):
-            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=swarm.sleep))
+        monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=swarm.sleep))
         services = {"db": service("/d"), "cache": service("/c")}
         project = {"services": services, "x-swarm-defaults": "recommended", **SPREAD}
         deploy = functools.partial(

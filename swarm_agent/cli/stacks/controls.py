@@ -7,7 +7,7 @@ import re
 import sys
 from typing import Any
 
-from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
+from swarm_agent.cli.client import EXIT_FAILED, CommandClient, Failed, add_command, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.projects.project_file import FILE
 from swarm_agent.cli.projects.short_names import find_stack, warn_of_outsiders
@@ -15,8 +15,8 @@ from swarm_agent.cli.shared_options import add_force, add_waiting_options
 from swarm_agent.cli.terminal import ProgressRow, plain, wrap
 from swarm_agent.cli.watching import Sight, watch
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client.controls import ControlRequests, qualify
 
-_TARGET = "/swarm-agent/services/control"
 _SUMMARIES = {
     "restart": "replace the tasks of services, in the order of an update",
     "stop": "stop services, and keep their data, logs and replica counts",
@@ -60,9 +60,10 @@ def add_stack_option(command: argparse.ArgumentParser) -> None:
 def control(path: str, arguments: argparse.Namespace) -> None:
     action = arguments.verb
     stack, names = _choose_stack(path, arguments)
-    body = {"Action": action, "Stack": stack, "DryRun": arguments.dry_run}
-    body |= {"Replicas": _parse_counts(names)} if action == "scale" else {"Services": names}
-    response = call(path, "POST", _TARGET, {**body, "Force": getattr(arguments, "force", False)})
+    force = getattr(arguments, "force", False)
+    sent = ControlRequests(CommandClient(path), is_dry_run=arguments.dry_run, force=force)
+    subjects = {"Replicas": _parse_counts(names)} if action == "scale" else {"Services": names}
+    response = sent.send({"Action": action, "Stack": stack, **subjects})
     given = {name.partition("=")[0] for name in names}
     warn_of_outsiders(stack, given.intersection(one["Name"] for one in response["Services"]))
     for one in response["Services"]:
@@ -70,46 +71,35 @@ def control(path: str, arguments: argparse.Namespace) -> None:
     for warning in response["Warnings"]:
         print(plain(f"warning: {warning}"), file=sys.stderr)
     changed = [one["Name"] for one in response["Services"] if one["Effect"] != "none"]
-    # A repeated command waits for what an earlier one has begun.
-    awaited = [one["Name"] for one in response["Services"]] if action in ("stop", "scale") else changed
-    if arguments.dry_run or arguments.detach or not awaited:
+    if arguments.dry_run or arguments.detach or not sent.awaited:
         return
-
-    def look(query: str = "") -> Json:
-        target = f"{_TARGET}/progress{'?log=1' if 'log=1' in query else ''}"
-        found: Json = call(path, "POST", target, {"Change": response["Change"], "Services": awaited})
-        return found
-
     done = _summarize(response["Services"])
     if action == "scale" and changed and stack:
         print("note: the next deployment restores the count of the Compose file", file=sys.stderr)
     if action == "stop":
-        watch(lambda _: _format_stop(look(), done), timeout=arguments.timeout, goal="stopped")
+        watch(
+            lambda _: _format_stop(sent.fetch_progress({}), done), timeout=arguments.timeout, goal="stopped"
+        )
     else:
-        wait_for_change(look, done=done, timeout=arguments.timeout, known=response["Warnings"])
+        wait_for_change(sent.fetch_progress, done=done, timeout=arguments.timeout, known=response["Warnings"])
 
 
 def _choose_stack(path: str, arguments: argparse.Namespace) -> tuple[str, list[str]]:
     """Return the stack, and the other arguments. After ``swarmctl stack``, a stack's name comes first."""
     names: list[str] = arguments.names
     if arguments.stack:
-        return arguments.stack, _qualify(arguments.stack, names)
+        return arguments.stack, [qualify(arguments.stack, name) for name in names]
     project = find_stack()
     if names and not arguments.is_short and "=" not in names[0]:
         stacks = {one["Name"] for one in call(path, "GET", "/swarm-agent/stacks")}
         if names[0] in stacks or not project:
-            return names[0], _qualify(names[0], names[1:])
+            return names[0], [qualify(names[0], name) for name in names[1:]]
     if not (names or project):
         raise Failed(
             f"there is no project here: name services, run swarmctl stack {arguments.verb} STACK, "
             f"or write the stack's name into {FILE} with swarmctl use --stack NAME"
         )
     return project, names
-
-
-def _qualify(stack: str, names: list[str]) -> list[str]:
-    """With a stack that the user has named, a short name must not reach a service outside it."""
-    return [name if name.startswith(f"{stack}_") else f"{stack}_{name}" for name in names]
 
 
 def _parse_counts(words: list[str]) -> dict[str, int]:

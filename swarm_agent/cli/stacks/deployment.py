@@ -9,7 +9,7 @@ import sys
 import time
 from http import HTTPStatus
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import CommandClient, Failed, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks.changes import (
@@ -27,6 +27,7 @@ from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.terminal import confirm, is_terminal, plain
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.project_files import is_writable_part
+from swarm_agent.shared.client import deployments
 
 _ADVICE_PATIENCE_S = 15.0
 
@@ -35,12 +36,12 @@ class _StackReader:
     """Inspects a stack, and keeps the last response, so that the summary needs no request."""
 
     def __init__(self, path: str, name: str) -> None:
-        self._path, self._name, self._target = path, name, to_stack_path(name)
+        self._path, self._name = path, name
         self._last: Json = {}
         self._services: list[str] = []
 
-    def read(self, query: str = "") -> Json:
-        stack: Json = call(self._path, "GET", self._target + query)
+    def read(self, query: Json) -> Json:
+        stack = deployments.fetch_deployed(CommandClient(self._path), self._name, query)
         self._last = stack
         self._services = [service["Name"] for service in stack.get("Services", ())]
         return stack
@@ -215,7 +216,7 @@ def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> No
     """Wait for the outcome of a request. A rollback that changes nothing may have none."""
     if change := response.get("Change"):
         wait_for_change(
-            lambda more: reader.read(f"?change={change}{more}"),
+            lambda query: reader.read({"change": change, **query}),
             done=done,
             timeout=timeout,
             known=response["Warnings"],
@@ -223,10 +224,4 @@ def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> No
 
 
 def _body(project: Json, arguments: argparse.Namespace) -> Json:
-    return {
-        "Spec": project["Spec"],
-        "RegistryAuth": project["RegistryAuth"],
-        "Prune": arguments.prune,
-        "Retry": True,
-        **({"Only": project["Only"]} if arguments.only else {}),
-    }
+    return deployments.build_request(project, prune=arguments.prune, is_partial=bool(arguments.only))

@@ -7,11 +7,12 @@ import base64
 import os
 import re
 import sys
+from collections.abc import Callable
 from itertools import zip_longest
 from pathlib import Path
 from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import CommandClient, Failed
 from swarm_agent.cli.images.stack_builds import build_images
 from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
@@ -24,8 +25,8 @@ from swarm_agent.cli.stacks.second_stack import confirm_second_stack
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.shared.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
+from swarm_agent.shared.client.deployments import encode_file, send_project
 from swarm_agent.shared.client.docker_logins import find_logins
-from swarm_agent.shared.client.project_files import read_mounts
 from swarm_agent.shared.text_files import decode_text
 from swarm_agent.stacks.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.stacks.compose.env_file import VariableUses, parse_env_file
@@ -33,7 +34,6 @@ from swarm_agent.stacks.compose.nodes import ComposeError, Place
 from swarm_agent.stacks.compose.used_variables import is_about_unused, list_used
 
 STACK_PATIENCE_S = 300.0  # the largest stack takes a busy manager tens of seconds
-_TARGET = "/swarm-agent/compose"
 
 
 def load_project(path: str, arguments: argparse.Namespace) -> Json:
@@ -48,19 +48,17 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     body = _build_request(names, arguments, surprises, uses)
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
-    target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
-    target += _format_uses(uses)
+    query = f"build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
+    query += _format_uses(uses)
     lists = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
     body |= {name: values for name, values in lists.items() if values}
     if body["Digests"]:
-        target += f"&resolve={arguments.resolve_image or 'default'}"
+        query += f"&resolve={arguments.resolve_image or 'default'}"
     try:
-        if arguments.with_registry_auth:
-            # A credential store cannot list its registries, so the images come first.
-            services = _read_files(path, target, {**body, "Digests": False})["Spec"].get("Services", ())
-            images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-            body["Registries"] = find_logins(images, warnings, Failed)
-        answer = _read_files(path, target, body)
+        logins = (
+            (lambda images: find_logins(images, warnings, Failed)) if arguments.with_registry_auth else None
+        )
+        answer = _read_files(path, query, body, logins)
     except Failed as err:
         err.args = (_format_remarks(str(err)),)
         raise
@@ -120,16 +118,9 @@ def _print_files(body: Json, env_files: list[Path]) -> None:
         print(escape_controls(f"files read: {', '.join(names)}"), file=sys.stderr)
 
 
-def _read_files(path: str, target: str, body: Json) -> Json:
-    """Send the files to the agent, adding those that it needs to the body's ``Contents`` and ``Mounts``."""
-    while True:
-        answer: Json = call(path, "POST", target, body, STACK_PATIENCE_S)
-        if answer.get("Needed"):
-            body["Contents"].update({name: _content(Path(name)) for name in answer["Needed"]})
-        elif answer.get("NeededMounts"):
-            body["Mounts"] = read_mounts(answer["NeededMounts"], find_own_files().classify)
-        else:
-            return answer
+def _read_files(path: str, query: str, body: Json, logins: Callable[[list[str]], Json] | None = None) -> Json:
+    client = CommandClient(path, STACK_PATIENCE_S)
+    return send_project(client, query, body, lambda name: _content(Path(name)), find_own_files, logins)
 
 
 def _build_request(
@@ -207,7 +198,7 @@ def _is_recommended(path: str, names: list[str], arguments: argparse.Namespace) 
     if "-" in names:
         raise Failed("COMPOSE_FILE cannot name standard input: pass -c -")
     body = {**_build_request(names, arguments, []), "Digests": False}
-    return _read_files(path, f"{_TARGET}?only=defaults", body).get("Defaults") == "recommended"
+    return _read_files(path, "only=defaults", body).get("Defaults") == "recommended"
 
 
 def _standard_input() -> Path:
@@ -216,15 +207,13 @@ def _standard_input() -> Path:
 
 def _content(file: Path) -> str | None:
     """In base64; None if there is no such file."""
-    limit = MAX_PROJECT_FILE_BYTES
     try:
-        data = read_standard_input(limit) if file == _standard_input() else read_file(file, limit)
-    except (FileNotFoundError, NotADirectoryError):
-        return None
+        if file == _standard_input():
+            return base64.b64encode(read_standard_input(MAX_PROJECT_FILE_BYTES)).decode()
+        return encode_file(file)
     except OSError as err:
         name = "standard input" if file == _standard_input() else file
         raise Failed(f"cannot read {name}: {err.strerror}") from err
-    return base64.b64encode(data).decode()
 
 
 def _environment(

@@ -26,7 +26,7 @@ def wait(*responses):
         response = queue.pop(0) if len(queue) > 1 else queue[0]
         if isinstance(response, Exception):
             raise response
-        if response["Outcome"]["State"] == "pending" and "log=1" not in query:
+        if response["Outcome"]["State"] == "pending" and "log" not in query:
             return {**response, "Outcome": {**response["Outcome"], "Log": None}}
         return response
 
@@ -50,7 +50,7 @@ def test_other_services_are_only_a_warning(capsys):
 
 def test_retry_of_another_service_causes_no_timeout(capsys):
     def look(query):
-        state = "succeeded" if "retries=own" in query else "pending"
+        state = "succeeded" if "retries" in query else "pending"
         return respond(state, service("web", "converged", 9), service("api", "starting"))
 
     progress.wait_for_change(look, done="as declared", timeout=0)

@@ -86,7 +86,7 @@ def test_folder_that_replicas_make_read_only_is_writable_once_declared(run):
     [("failed", 1, False), ("failed", 2, True), ("rolled back", 2, False)],
 )
 def test_failure_names_the_next_commands(run, monkeypatch, state, releases, has_way_back):
-    call = deployment.call
+    call = deployment.deployments.fetch_deployed
 
     def fail(*request):
         response = call(*request)
@@ -97,7 +97,7 @@ def test_failure_names_the_next_commands(run, monkeypatch, state, releases, has_
         return response
 
     async def story(shop):
-        monkeypatch.setattr(deployment, "call", fail)
+        monkeypatch.setattr(deployment.deployments, "fetch_deployed", fail)
         for number in range(releases):
             shop.write("compose.yaml", f"services: {{web: {{image: 'web:{number}'}}}}")
             *_, steps, error, _ = (await shop.ctl("deploy", "shop")).splitlines()

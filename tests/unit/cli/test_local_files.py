@@ -27,7 +27,7 @@ def test_only_file_positions_become_relative(tmp_path, monkeypatch, capsys):
     remark = f"compose.yaml:4: write {tmp_path}/postgres in place of ./postgres"
     project = {"Name": "shop", "Spec": {}, "Warnings": [f"{tmp_path}/{remark}"]}
     responses = [project, files.Failed(f"{tmp_path}/{remark}\n" * 2)]
-    monkeypatch.setattr(files, "call", Mock(side_effect=responses))
+    monkeypatch.setattr(files.CommandClient, "call", Mock(side_effect=responses))
     arguments = Mock(stack=None, compose_file=[], env_file=[], with_registry_auth=False, strict=True)
     with pytest.raises(files.Failed, match="--strict"):
         files.load_project("", arguments)

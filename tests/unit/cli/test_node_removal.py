@@ -22,16 +22,20 @@ def run(monkeypatch):
     def run(options, *progress, plan=PLAN, own="n1", listed=("n1",), answer=None):
         poll, states = replay(*progress), iter(["active"] * 3)
 
-        def call(_path, method, target, body=None):
+        def call(_client, method, target, query=None, body=None, **_more):
             if method == "POST":
-                run.started = run.started or "plan" not in target
+                run.started = run.started or not query
                 return plan
             if target == "/info":
                 state = next(states, run.final_state)
                 return {"Swarm": {"NodeID": own, "ControlAvailable": own == "n1", "LocalNodeState": state}}
-            return [{"ID": id_} for id_ in listed] if target == "/nodes" else poll()
+            return (
+                [{"ID": id_, "Description": {"Hostname": id_}} for id_ in listed]
+                if target == "/nodes"
+                else poll()
+            )
 
-        monkeypatch.setattr(nodes, "call", call)
+        monkeypatch.setattr(client.CommandClient, "call", call)
         monkeypatch.setattr("sys.stdin", mock.Mock(isatty=lambda: answer is not None))
         monkeypatch.setattr("builtins.input", lambda _: answer)
         arguments = arguments_parser().parse_args(["node", "remove", "two", *options])
@@ -67,9 +71,15 @@ def test_terminal_must_confirm(run):
 
 
 @pytest.mark.parametrize(("progress", "error"), [(NONE, "was cancelled"), (BLOCKED, "paused")])
-def test_node_that_stays_is_no_success(run, progress, error):
+def test_node_that_stays_is_no_success(run, monkeypatch, progress, error):
+    monkeypatch.setattr(nodes, "PAUSE_S", 0)
     with pytest.raises(Failed, match=error):
         run([], progress, listed=("n1", "n2"))
+
+
+def test_obstacle_of_a_moment_does_not_end_the_wait(run, capsys):
+    run([], BLOCKED, NONE)
+    assert capsys.readouterr().out.endswith("removed two\n")
 
 
 def remove_own(run, *options, is_last):

@@ -1,17 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: wait for the outcome of a module's own change, which the manager decides."""
+"""PRIVATE to this collection: the modules' words for the progress and the outcome of a change."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.changes import ChangeFollower
 
 Json = dict[str, Any]
-POLL_S = 0.5
-LOG_INTERVAL_S = 5.0
 
 
 class Verdict(NamedTuple):
@@ -21,34 +18,12 @@ class Verdict(NamedTuple):
     text: str
 
 
-def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tuple[Json, str]:
-    """Return a stack or service once its ``Outcome`` is final or at the timeout, and the log of the cause.
-
-    ``fetch`` gets it, with further query parameters.
-    The log is also read meanwhile, because a rollback may remove its task; ``log`` is from an earlier wait.
-    """
-    deadline, logged_at = time.monotonic() + timeout_s, None
-    while True:
-        now = time.monotonic()
-        wants_log = now >= deadline or logged_at is None or now - logged_at >= LOG_INTERVAL_S
-        found = fetch({"log": "1"} if wants_log else {})
-        outcome = found["Outcome"]
-        if outcome["Log"]:
-            logged_at = now
-            log = _format_log(outcome) if outcome["Log"]["Lines"] or not log else log
-        elif outcome["State"] == "superseded" or _has_no_cause(outcome):
-            log = ""
-        if now >= deadline or outcome["State"] != "pending":
-            return found, log
-        time.sleep(POLL_S)
-
-
-def pause() -> None:
-    time.sleep(POLL_S)
-
-
-def _has_no_cause(outcome: Json) -> bool:
-    return outcome["State"] == "pending" and not outcome["TaskID"] and outcome["Reason"] != "rolling_back"
+def wait(
+    fetch: Callable[[Json], Json], timeout_s: float, log: str = "", *, may_resume: bool = False
+) -> tuple[Json, str]:
+    """Return a stack or service once its ``Outcome`` is final or at the timeout, and the log of the cause."""
+    follower = ChangeFollower(fetch, _format_log, log)
+    return follower.wait(timeout_s, may_resume=may_resume), follower.log
 
 
 def _format_log(outcome: Json) -> str:
@@ -61,28 +36,6 @@ def _format_log(outcome: Json) -> str:
     if log["Error"]:
         lines.append(f"The log of {task} could not be read completely: {log['Error']}")
     return "".join(f"\n{line}" for line in lines)
-
-
-def wait_until_stopped(client: Client, service_ids: Container[str], timeout_s: float) -> int:
-    """Wait for the tasks of removed services. Return how many still run at the timeout."""
-    deadline = time.monotonic() + timeout_s
-    while True:
-        # A node that is down cannot report that its tasks have stopped.
-        down = {node["ID"] for node in client.get("/nodes") if node["Status"]["State"] == "down"}
-        left = sum(
-            task.get("ServiceID") in service_ids
-            and task["Status"]["State"] in ("running", "starting", "preparing")
-            and task.get("NodeID") not in down
-            for task in client.get("/tasks")
-        )
-        if not left or time.monotonic() > deadline:
-            return left
-        time.sleep(POLL_S)
-
-
-def fetch_progress(client: Client, service_id: str, **query: object) -> Json:
-    found: Json = client.get("/swarm-agent/progress", {"services": service_id, **query})[0]
-    return found
 
 
 def to_verdict_state(progress: Json) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import jobs
 
 Json = dict[str, Any]
 MAX_TASKS = 10
@@ -24,12 +25,11 @@ def collect(
 ) -> Json:
     """Return the module's values for the run. Errors are only warnings, because the job has run."""
     try:
-        tasks = client.get("/tasks", {"filters": {"service": {job_id: True}}}) or ()
+        own = jobs.list_tasks(client, job_id, iteration)
         nodes = {node["ID"]: node["Description"].get("Hostname", "") for node in client.get("/nodes")}
     except ApiError as error:
         warn(f"the job's output could not be read: {error}")
-        tasks, nodes = (), {}
-    own = [task for task in tasks if (task.get("JobIteration") or {}).get("Index", 0) == iteration]
+        own, nodes = [], {}
     own = [task for task in own if task.get("DesiredState") != "remove"] or own  # a withdrawn restart
     shown = [
         {

@@ -11,13 +11,12 @@ import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _env_files
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.project_files import read_mounts
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.deployments import encode_file, send_project
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user, warn_if_unquoted
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
@@ -33,10 +32,10 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, their texts, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build.
     ``resolve`` is the option ``resolve_image``. ``own`` is an ``OwnFiles`` that knows the inventory."""
-    target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
-    target += "&env_file=" + ("missing" if env_files is None else "read")
+    query = "mounts=1" + (build and "&build=" + build)
+    query += "&env_file=" + ("missing" if env_files is None else "read")
     if resolve is None:  # the stack's defaults decide
-        target += "&resolve=default"
+        query += "&resolve=default"
     files, contents, inline = [], {}, set()
     for number, item in enumerate(_list_entries(compose)):
         if _is_text(item) and not os.path.exists(os.path.join(folder, item)):
@@ -64,11 +63,10 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         contents.update((path, _content(path)) for path in body["EnvFiles"])
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
     with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread):
-        if with_logins:  # a credential store cannot list its registries, so the images come first
-            services = _send(client, target, dict(body, Digests=False), own)["Spec"].get("Services", ())
-            images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-            body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
-        answer = _send(client, target, body, own)
+        def find(images):
+            return find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
+
+        answer = send_project(client, query, body, _content, lambda: own or OwnFiles(), find if with_logins else None)
     found = [path for path, content in contents.items() if content is not None and path not in inline]
     return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
 
@@ -129,23 +127,10 @@ def _warn_about_numbers(definition, path):
             _warn_about_numbers(value, inner)
 
 
-def _send(client, target, body, own):
-    while True:
-        answer = client.call("POST", target, body=body)
-        if answer.get("Needed"):
-            body["Contents"].update((path, _content(path)) for path in answer["Needed"])
-        elif answer.get("NeededMounts"):
-            body["Mounts"] = read_mounts(answer["NeededMounts"], (own or OwnFiles()).classify)
-        else:
-            return answer
-
-
 def _content(path):
     """In base64; None if there is no such file."""
     try:
-        return base64.b64encode(read_file(path, MAX_PROJECT_FILE_BYTES)).decode()
-    except (FileNotFoundError, NotADirectoryError):
-        return None
+        return encode_file(path)
     except OSError as error:
         raise Invalid("compose", "cannot read %s: %s" % (path, error.strerror)) from error
 

@@ -108,7 +108,6 @@ obstacles:
   elements: dict
 """
 
-import time
 from collections.abc import Collection
 from typing import Any
 
@@ -116,11 +115,9 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _former_nodes, _units
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import departures, polling
 
 Json = dict[str, Any]
-PATH = "/swarm-agent/departures"
-POLL_S = 0.5
-UNKNOWN_TIMEOUT_S = 120
 # No joining host and no deployment removes these obstacles.
 FINAL_CODES = ("node-up", "node-down")
 CONTINUES = (
@@ -148,28 +145,14 @@ class DepartureModule:
 
     def plan(self, *, assume: bool) -> Json:
         body = {"Absent": self.absent, "Lost": self.lost, "Assume": self.params["joining"] if assume else []}
-        view: Json = self.client.call("POST", PATH, {"plan": "1"}, body)
+        view = departures.plan(self.client, body)
         return {**view, "Obstacles": self.list_obstacles(view)}
 
     def list_obstacles(self, view: Json) -> list[Json]:
-        """The obstacles of another request's nodes do not delay the recovery of a lost one."""
-        own = {"", *(node["Hostname"] for node in view["Nodes"] if node["ID"] in self.lost)}
-        return [one for one in view["Obstacles"] if self.absent or one["Node"] in own]
-
-    def wait_for_known_states(self) -> None:
-        """Wait until a new leader has marked the lost nodes as down or ready.
-
-        The API itself waits only ten seconds, and a busy leader takes longer.
-        """
-        deadline = time.monotonic() + min(self.params["wait_timeout"], UNKNOWN_TIMEOUT_S)
-        while self.lost and time.monotonic() < deadline:
-            nodes = self.client.get("/nodes")
-            if not any(node["ID"] in self.lost and node["Status"]["State"] == "unknown" for node in nodes):
-                return
-            time.sleep(POLL_S)
+        return departures.list_obstacles(view, None if self.absent else self.lost)
 
     def inspect(self) -> Json:
-        self.wait_for_known_states()
+        departures.wait_for_known_states(self.client, self.lost, self.params["wait_timeout"])
         obstacles = self.plan(assume=True)["Obstacles"]
         refuse([obstacle for obstacle in obstacles if obstacle["Code"] in FINAL_CODES])
         return {"changed": False, "obstacles": obstacles}
@@ -201,12 +184,12 @@ class DepartureModule:
         """Warn about a node that is due but has to stay, and record it in ``kept``."""
         if _former_nodes.is_manager(node) or not _former_nodes.is_down(node):
             return False
-        view = self.client.call("POST", PATH, {"plan": "1"}, {"Lost": [node["ID"]]})
+        view = departures.plan(self.client, {"Lost": [node["ID"]]})
         own = next(one for one in view["Nodes"] if one["ID"] == node["ID"])
         if own["DownSeconds"] is None or own["DownSeconds"] < seconds:
             return False
         reasons = [f"it may have data in {', '.join(own['Data'])}"] if own["Data"] else []
-        reasons += [one["Text"] for one in view["Obstacles"] if one["Node"] in ("", own["Hostname"])]
+        reasons += [one["Text"] for one in departures.list_obstacles(view, [node["ID"]])]
         reasons += [one["Text"] for one in view["Transfers"] if one["SourceID"] == node["ID"]]
         if reasons:
             advice = "To remove it, list its host again with swarm_node_state set to lost"
@@ -215,13 +198,15 @@ class DepartureModule:
         return not reasons
 
     def report(self) -> Json:
-        losses = self.client.get(PATH)["Losses"]
+        losses = self.client.get(departures.PATH)["Losses"]
         return {"changed": False, "losses": [loss["Text"] for loss in losses if loss["RemovedAt"]]}
 
     def cancel(self) -> Json:
-        leaving = [node["ID"] for node in self.client.get(PATH)["Nodes"] if node["ID"] in self.absent]
-        for node in () if self.module.check_mode else leaving:
-            self.client.call("DELETE", PATH, {"node": node})
+        leaving = [
+            node["ID"] for node in self.client.get(departures.PATH)["Nodes"] if node["ID"] in self.absent
+        ]
+        if leaving and not self.module.check_mode:
+            departures.cancel(self.client, leaving)
         listed = {node["ID"] for node in self.client.get("/nodes")}
         return {"changed": bool(leaving), "removed": [node for node in self.absent if node not in listed]}
 
@@ -229,7 +214,7 @@ class DepartureModule:
         """The action plugin prints the changes, and then waits with ``resume``."""
         if not self.module.check_mode:
             body = {"Absent": self.absent, "Lost": self.lost, "LeaveData": leaves_data}
-            view = self.client.call("POST", PATH, body=body)
+            view = departures.start(self.client, body)
         for note in view["Notes"]:
             self.module.warn(note)
         ids = [*self.absent, *self.lost]
@@ -241,26 +226,17 @@ class DepartureModule:
         return {"changed": True, "changes": changes, "losses": earlier, "removed": ids}
 
     def wait(self, ids: list[str]) -> Json:
-        deadline = time.monotonic() + self.params["wait_timeout"]
-        while True:
-            view = self.client.get(PATH)
-            nodes = [node for node in view["Nodes"] if node["ID"] in ids]
+        for _elapsed in polling.tick(self.params["wait_timeout"]):
+            view, nodes, cancelled = departures.fetch_progress(self.client, ids)
+            if cancelled:
+                raise ApiError(f"another client has cancelled the removal of {', '.join(cancelled)}")
             if not nodes:
-                self.confirm(ids)
                 return {"changed": False, "losses": list_losses(view, ids)}
-            if time.monotonic() >= deadline:
-                awaited = describe_progress(view, nodes)
-                message = f"timed out waiting until {awaited}. {CONTINUES}"
-                obstacles = [obstacle["Text"] for obstacle in self.list_obstacles(view)]
-                errors = [one["Error"] for one in view["Transfers"] if one["State"] == "failed"]
-                causes = {"paused_by": obstacles, "errors": errors}
-                return {"failed": True, "msg": message, "awaited": awaited, **causes}
-            time.sleep(POLL_S)
-
-    def confirm(self, ids: list[str]) -> None:
-        names = [node["Description"]["Hostname"] for node in self.client.get("/nodes") if node["ID"] in ids]
-        if names:
-            raise ApiError(f"another client has cancelled the removal of {', '.join(names)}")
+        awaited = describe_progress(view, nodes)
+        message = f"timed out waiting until {awaited}. {CONTINUES}"
+        obstacles = [obstacle["Text"] for obstacle in self.list_obstacles(view)]
+        errors = [one["Error"] for one in view["Transfers"] if one["State"] == "failed"]
+        return {"failed": True, "msg": message, "awaited": awaited, "paused_by": obstacles, "errors": errors}
 
 
 def list_losses(view: Json, ids: list[str], omitted: Collection[str] = ()) -> list[str]:

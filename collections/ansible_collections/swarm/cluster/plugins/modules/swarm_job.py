@@ -111,72 +111,23 @@ tasks:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _failed_jobs, _job_output, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _job_output, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import changes, failed_jobs, jobs
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
-class RunReplaced(Exception):
-    """The job has started another run. The argument is the service."""
-
-
-class JobRun:
-    """The run that the module has started. ``iteration``: its number."""
-
-    def __init__(self, client, job_id, iteration):
-        self.client = client
-        self.id = job_id
-        self.iteration = iteration
-
-    def wait(self, timeout):
-        try:
-            return self.wait_for_outcome(timeout)
-        except RunReplaced as replaced:
-            return self.judge_replaced(*replaced.args)
-
-    def check(self):
-        """Raise RunReplaced if another run has begun. What was read before this call belongs to the module's run."""
-        job = self.client.get("/services/" + self.id)
-        if get_iteration(job["JobStatus"]) != self.iteration:
-            raise RunReplaced(job)
-
-    def wait_for_outcome(self, timeout):
-        self.check()
-
-        def fetch(query):
-            found = _change.fetch_progress(self.client, self.id, run=self.iteration, **query)
-            self.check()
-            return found
-
-        progress, log = _change.wait(fetch, timeout)
-        state = _change.to_verdict_state(progress)
-        return _change.Verdict(state, _change.format_count(progress) if state == "done" else _change.format_state(progress) + log)
-
-    def judge_replaced(self, job):
-        """The run may have completed just before the next one began."""
-        tasks = self.client.get("/tasks", {"filters": {"service": {self.id: True}}}) or ()
-        own = [task for task in tasks if get_iteration(task) == self.iteration]
-        complete, wanted = count_completions(job, own, self.client.get("/nodes"))
+def wait(client, job_id, iteration, timeout):
+    progress, log = _change.wait(lambda query: changes.fetch_progress(client, job_id, run=iteration, **query), timeout)
+    if progress["Outcome"]["State"] == "superseded":  # the run may have completed just before the next one began
+        job = client.get("/services/" + job_id)
+        complete, wanted = jobs.count_completions(job, jobs.list_tasks(client, job_id, iteration), client.get("/nodes"))
         if complete >= max(wanted, 1):
             return _change.Verdict("done", "%d of %d tasks are complete" % (complete, wanted))
-        return _change.Verdict("failed", "run %d was superseded by run %d" % (self.iteration, get_iteration(job["JobStatus"])))
-
-
-def count_completions(job, tasks, nodes):
-    """Return how many slots of a run are complete, and how many have to be. A global job has one on each node that is up."""
-    replicated = job["Spec"]["Mode"].get("ReplicatedJob")
-    down = {node["ID"] for node in nodes if node["Status"]["State"] == "down"}
-    counted = [task for task in tasks if task.get("NodeID") not in down and task["DesiredState"] != "remove"]
-    key = "NodeID" if replicated is None else "Slot"
-    complete = len({task.get(key) for task in counted if task["Status"]["State"] == "complete"})
-    if replicated is None:
-        return complete, len({task.get(key) for task in counted})
-    return complete, replicated.get("TotalCompletions") or replicated.get("MaxConcurrent") or 1
-
-
-def get_iteration(owner):
-    return (owner.get("JobIteration") or {}).get("Index", 0)
+        return _change.Verdict("failed", "run %d was superseded by run %d" % (iteration, jobs.get_iteration(job["JobStatus"])))
+    state = _change.to_verdict_state(progress)
+    return _change.Verdict(state, _change.format_count(progress) if state == "done" else _change.format_state(progress) + log)
 
 
 def run(module):
@@ -191,25 +142,23 @@ def run(module):
         raise Invalid("name", "the swarm has no service %s" % name)
     if not _service.mode_of(found[0]["Spec"]).endswith("job"):
         raise Invalid("name", "service %s is not a job" % name)
-    query = {"force": "1"} if module.params["force"] else None
-    path = "/swarm-agent/services/%s/run" % found[0]["ID"]
-    started = client.change("POST", path, query)
+    started = jobs.start_run(client, found[0]["ID"], force=module.params["force"])
     for warning in started["Warnings"]:
         module.warn(warning)
     if module.check_mode or not module.params["wait"]:
         return {"changed": True}
-    job_run = JobRun(client, found[0]["ID"], started["Iteration"])
+    job_id, iteration = found[0]["ID"], started["Iteration"]
     is_removed = False
     try:
-        verdict = job_run.wait(module.params["wait_timeout"])
+        verdict = wait(client, job_id, iteration, module.params["wait_timeout"])
     except ApiError as error:
         is_removed = error.status == 404
         verdict = _change.Verdict("failed", "the run was superseded by the removal of the job" if is_removed else str(error))
     if verdict.state != "done" and not is_removed:
-        verdict = verdict._replace(text=verdict.text + _failed_jobs.abandon(client, name, job_run.iteration))
+        verdict = verdict._replace(text=verdict.text + failed_jobs.abandon(client, name, iteration))
     output = {}
     if module.params["output"]:
-        output = _job_output.collect(client, job_run.id, job_run.iteration, module.warn, succeeded=verdict.state == "done")
+        output = _job_output.collect(client, job_id, iteration, module.warn, succeeded=verdict.state == "done")
     if verdict.state != "done":
         module.fail_json(msg="swarm_job %s: the job has not completed: %s" % (name, verdict.text), changed=True, **output)
     return {"changed": True, "state_text": verdict.text, **output}

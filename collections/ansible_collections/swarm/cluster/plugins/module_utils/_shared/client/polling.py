@@ -18,3 +18,7 @@ def tick(timeout_s: float, pause_s: float = POLL_S) -> Iterator[float]:
         if elapsed >= timeout_s:
             return
         time.sleep(pause_s)
+
+
+def pause() -> None:
+    time.sleep(POLL_S)

@@ -103,6 +103,10 @@ class AgentClient:
     def get(self, path: str, query: Json | None = None, headers: Mapping[str, str] | None = None) -> Any:
         return self.call("GET", path, query, headers=headers)
 
+    def change(self, method: str, path: str, query: Json | None = None, body: Any = None) -> Any:
+        """Send a write. A client that only predicts changes overrides this."""
+        return self.call(method, path, query, body)
+
     def find(self, path: str) -> Json:
         """Return an object, or an empty dict if there is none."""
         try:

@@ -1,21 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: keep a job that a task reports as failed from running later by itself.
+"""Keep a job that a client reports as failed from running later by itself.
 
-The functions return lines for the end of the task's message.
+The functions return lines for the end of the client's message.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator
-from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
-
-Json = dict[str, Any]
+from .changes import split_services
+from .requests import AgentClient, ApiError, Json
 
 
-def conclude(client: Client, outcome: Json, services: Iterable[Json], params: Json) -> str:
+def conclude(client: AgentClient, outcome: Json, services: Iterable[Json], params: Json) -> str:
     """Abandon the unfinished jobs of a change whose wait has ended without success.
 
     ``services``: their progress. The jobs of a superseded change belong to another client.
@@ -26,7 +24,7 @@ def conclude(client: Client, outcome: Json, services: Iterable[Json], params: Js
     return _abandon_all(client, services)
 
 
-def _abandon_all(client: Client, services: Iterable[Json]) -> str:
+def _abandon_all(client: AgentClient, services: Iterable[Json]) -> str:
     return "".join(abandon(client, one["Name"]) for one in services if is_unfinished(one))
 
 
@@ -37,7 +35,7 @@ def is_unfinished(progress: Json) -> bool:
     return bool(progress.get("Awaited")) and progress["Reason"] != "completed"
 
 
-def abandon(client: Client, name: str, run: int | None = None) -> str:
+def abandon(client: AgentClient, name: str, run: int | None = None) -> str:
     """Let no further task of the job's run start. Tasks that have started go on."""
     advice = f"To prevent that, run: swarmctl stop {name}"
     try:
@@ -59,7 +57,7 @@ def abandon(client: Client, name: str, run: int | None = None) -> str:
 
 
 @contextlib.contextmanager
-def abandoning(client: Client, path: str, query: Json | None = None) -> Iterator[None]:
+def abandoning(client: AgentClient, path: str, query: Json | None = None) -> Iterator[None]:
     """Abandon the jobs whose progress is at ``path``, if an error ends the wait for them."""
     try:
         yield
@@ -69,7 +67,7 @@ def abandoning(client: Client, path: str, query: Json | None = None) -> Iterator
         raise
 
 
-def _abandon_at(client: Client, path: str, query: Json | None) -> str:
+def _abandon_at(client: AgentClient, path: str, query: Json | None) -> str:
     try:
         found = client.get(path, query)
     except ApiError:
@@ -79,6 +77,4 @@ def _abandon_at(client: Client, path: str, query: Json | None) -> str:
 
 def list_own(stack: Json) -> list[Json]:
     """Return the progress of the services that are part of a stack's change, unless it was superseded."""
-    outcome = stack["Outcome"]
-    names = () if outcome["State"] == "superseded" else outcome["Services"]
-    return [one for one in stack["Services"] if one["Name"] in names]
+    return [] if stack["Outcome"]["State"] == "superseded" else split_services(stack)[0]

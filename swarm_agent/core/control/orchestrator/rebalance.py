@@ -28,7 +28,15 @@ from swarm_agent.core.control.scheduler.node_selection import rank_node
 from swarm_agent.core.control.scheduler.scheduler import place
 from swarm_agent.core.control.scheduler.spread import path_of
 from swarm_agent.core.control.scheduler.usage import takes_tasks
-from swarm_agent.core.control.tasks import at_work, draining, live, moved_on, same_for_tasks, shifted
+from swarm_agent.core.control.tasks import (
+    at_work,
+    draining,
+    live,
+    moved_from,
+    moved_on,
+    same_for_tasks,
+    shifted,
+)
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.kept_volumes import complete_spec
@@ -331,7 +339,7 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> Ite
             p.discount(task)  # under a limit, a pending task could start beside it
         if (
             task.id not in leaving
-            and not task.replaces
+            and moved_from(p.view, task) is None
             and task.status.state == TaskState.RUNNING
             and task.revision_id == service.revision_id
             and task.node_id in p.usage.rows

@@ -4,7 +4,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils._declaration import KEY
+from ansible_collections.swarm.cluster.plugins.module_utils._drafts import KEY
 from ansible_collections.swarm.cluster.plugins.module_utils._ownership import PLAYBOOK_KEY
 
 from tests.ansible import test_workloads
@@ -180,8 +180,8 @@ def test_check_mode_prunes_a_secret_that_an_earlier_task_would_free(roles):
     roles.declare("secret", name="key", data=PASSWORD)
     roles.declare("service", **service(secrets=[{"secret_name": "key"}]))
     freeing = service(secrets=[])
-    (report,) = map(json.loads, roles.declare("service", **freeing, check=True, **{KEY: {}})[KEY])
-    earlier = {KEY: {"earlier": report["predicted"]}}
+    earlier = {KEY: {"draft": "run"}}
+    roles.declare("service", **freeing, check=True, **earlier)
     assert roles.finish("service web", prune=True, check=True)["undeclared"] == ["secret key"]
     predicted = roles.finish("service web", prune=True, check=True, **earlier)
     roles.declare("service", **freeing)

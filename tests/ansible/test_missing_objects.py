@@ -1,6 +1,7 @@
 """Check mode predicts changes that need what an earlier task would create, in a simulated swarm."""
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils._drafts import KEY
 
 from tests.ansible import test_outcomes
 
@@ -43,8 +44,8 @@ def test_object_that_a_label_names_may_be_missing_only_in_check_mode(swarm, modu
 
     for _state in ("new", "existing"):
         result = apply(labels, check=True)
-        assert (result.get("msg"), result["changed"], bool(result["diff"]["after"])) == (None, True, True)
-        assert any(missing in warning for warning in result["warnings"])
+        assert (result.get("msg"), result["changed"]) == (None, True)
+        assert any(missing.split()[-1] in warning for warning in result["warnings"])
         assert missing.split()[-1] in apply(labels)["msg"]
         assert apply({}).get("msg") is None
     assert apply({**labels, "swarm-agent.unknown": "1"}, check=True)["failed"]
@@ -54,17 +55,20 @@ def test_certificate_may_be_missing(swarm):
     assert swarm.declare("web:1", labels=CERTIFICATE, check=True).get("msg") is None
 
 
-def test_plan_of_a_stack_with_missing_external_objects_equals_its_deployment(swarm):
+def test_plan_of_a_stack_with_the_external_objects_of_earlier_tasks_equals_its_deployment(swarm):
     swarm.deploy({"api": "web:1"})
     web = {"image": "web:1", "networks": ["front"], "secrets": ["a", "b"], "configs": ["c"]}
     external = {key: {name: {"external": True} for name in web[key]} for key in web if key != "image"}
     compose = [{"services": {"web": web, "api": {"image": "web:2"}}, **external}]
-    predicted = swarm.deploy({}, compose=compose, check=True)
-    assert "network front, secret a, secret b, config c" in predicted["warnings"][0]
-    swarm.run("swarm_network", name="front")
-    for kind, name in (("secret", "a"), ("secret", "b"), ("config", "c")):
-        swarm.run(f"swarm_{kind}", name=name, data="content")
-    assert predicted["changes"] == swarm.deploy({}, compose=compose)["changes"]
+    assert "network front" in swarm.deploy({}, compose=compose, check=True)["warnings"][0]
+
+    def run_play(**options):
+        swarm.run("swarm_network", name="front", **options)
+        for kind, name in (("secret", "a"), ("secret", "b"), ("config", "c")):
+            swarm.run(f"swarm_{kind}", name=name, data="content", **options)
+        return swarm.deploy({}, compose=compose, **options)["changes"]
+
+    assert run_play(check=True, **{KEY: {"draft": "run"}}) == run_play() != []
 
 
 @pytest.mark.parametrize(

@@ -192,7 +192,7 @@ def test_lists_leave_a_service_as_an_earlier_release_filled_it_in(lists):
 
 
 def mount_suggested(message):
-    source = re.search('source: (?:!unsafe )?"(.*)" at /uploads', message)[1]
+    source = re.search('source: (?:!unsafe )?"([^"]*)"(?: at |, target: ")/uploads', message)[1]
     return [{"type": "volume", "source": source, "target": "/uploads"}]
 
 

@@ -1,4 +1,4 @@
-"""Services of the lists take each other's place as the leader plans it."""
+"""Services of the lists take each other's place in one write."""
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _kept_volumes
@@ -66,6 +66,20 @@ def test_successors_never_write_beside_their_predecessor(swarm, lists, monkeypat
     seen = watch_running(swarm, monkeypatch)
     assert lists.converge(services=renamed, prune=True)["changes"][0] == "remove service old"
     assert {one for one in seen if "old" in one} == {frozenset(["old"])}
+
+
+def test_database_is_renamed_in_one_run_and_keeps_its_data(swarm, lists):
+    engine, data = swarm.cluster["m1"].engine, "/var/lib/postgresql/data"
+    config = {"Cmd": ["postgres"], "Env": [f"PGDATA={data}"], "Volumes": {data: {}}}
+    engine.registry["postgres:15"], mounts = Program(config=config), [{"source": "db", "target": data}]
+    lists.converge(services=[service("db", "postgres:15", mounts=mounts)])
+    renamed = [service("pg", "postgres:15", mounts=mounts)]
+    lists.refuse(services=renamed)
+    assert lists.converge(services=renamed, prune=True)["changes"] == [
+        "remove service db",
+        "create service pg",
+    ]
+    assert [(one.name[:3], one.mounts[0]["Source"]) for one in engine.running()] == [("pg.", "db")]
 
 
 def test_rename_needs_the_kept_volume(lists):
@@ -144,13 +158,12 @@ def test_exchange_of_ports_is_refused_before_anything_changes(lists):
     lists.converge(services=[service("a", publish=[PORT]), service("b", publish=[OTHER_PORT])])
     exchanged = [service("a", publish=[OTHER_PORT]), service("b", publish=[PORT]), service("c")]
     error = lists.refuse(services=exchanged)
-    assert "service a: needs a port or route that service b still has" in error
-    assert "in two runs" in error
+    assert [line.partition(":")[0] for line in error.splitlines()[:-1]] == ["service a", "service b"]
 
 
 def test_two_new_entries_cannot_have_one_route(lists):
     both = [service(name, labels=test_outcomes.ROUTE) for name in "ab"]
-    assert "service b: service a also has the route" in lists.refuse(services=both)
+    assert "already in use by service 'a'" in lists.refuse(services=both)
 
 
 def test_renamed_service_frees_a_network_that_is_replaced_by_force(lists):

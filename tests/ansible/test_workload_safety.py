@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _change
@@ -144,6 +145,62 @@ def test_objects_of_an_interrupted_run_are_owned(lists, monkeypatch):
     monkeypatch.setattr(lists.swarm, "exchange", lists.exchange)
     lists.converge(secrets=[KEY])
     assert lists.converge(secrets=[], prune=True)["changes"] == ["remove secret key"]
+
+
+def disturb_commits(lists, monkeypatch, disturb):
+    """Call ``disturb`` with the path of each draft that is about to be committed, and return those paths."""
+    paths = []
+
+    def exchange(method, url, *more):
+        if method == "POST" and re.fullmatch("/swarm-agent/drafts/[^/]+", url):
+            paths.append(url)
+            disturb(url, len(paths))
+        return lists.exchange(method, url, *more)
+
+    monkeypatch.setattr(lists.swarm, "exchange", exchange)
+    return paths
+
+
+@pytest.mark.parametrize("event", ["write", "loss"])
+@pytest.mark.parametrize("times", [1, 5])
+def test_lists_start_again_if_their_draft_cannot_be_committed(lists, monkeypatch, event, times):
+    def disturb(path, number):
+        if number <= times and event == "loss":
+            lists.call("DELETE", path)
+        elif number <= times:
+            lists.swarm.sim.run(lists.swarm.cluster.scale("web", number + 1))
+
+    lists.converge(services=[service()])
+    paths = disturb_commits(lists, monkeypatch, disturb)
+    result = lists.run(secrets=[KEY], services=[service(image="web:2")])
+    is_applied = times == 1
+    assert (len(paths), result["changed"], "failed" in result) == (
+        min(times + 1, 5),
+        is_applied,
+        not is_applied,
+    )
+    assert lists.list_names("secrets") == ["key"] * is_applied
+
+
+def test_changes_are_awaited_although_their_commit_is_late(lists, monkeypatch):
+    def declare(image):
+        return {"services": [service(image=image)], "stacks": [stack({"web": {"image": image}})]}
+
+    lists.converge(**declare("web:1"))
+    disturb_commits(lists, monkeypatch, lambda _path, _number: lists.swarm.sleep(60))
+    assert lists.run(**declare("web:2")).get("msg") is None
+    assert [
+        one["Spec"]["ContainerSpec"]["Image"]
+        for one in lists.call("GET", "/tasks")
+        if one["Status"]["State"] == "running"
+    ] == ["web:2"] * 2
+    errors = lists.run(**declare("crashes:1"))["msg"]
+    assert ("service web: " in errors, "stack shop: " in errors) == (True, True)
+
+
+def test_new_login_is_owned(lists):
+    lists.converge(registry_logins=[{"registry": "r.invalid", "username": "ann", "password": PASSWORD}])
+    assert lists.converge(registry_logins=[], prune=True)["changes"] == ["remove login r.invalid"]
 
 
 @pytest.mark.parametrize("option", ["configs", "secrets"])

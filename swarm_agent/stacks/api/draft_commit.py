@@ -24,6 +24,7 @@ from swarm_agent.core.api.drafts.draft import Draft
 from swarm_agent.core.api.drafts.registry import Drafts
 from swarm_agent.core.api.leader import network_writes, secret_writes, service_rows
 from swarm_agent.core.api.leader.writes import ActingLeader, set_result
+from swarm_agent.core.control.changes import AcceptedRemoval
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CommitDraft
@@ -41,9 +42,10 @@ Writes = Sequence[Put | Delete]
 
 
 class CommittedView(msgspec.Struct, rename="pascal"):
-    """Deferred has the ids of the deferrable services that still exist."""
+    """Deferred has the ids of the deferrable services that still exist. The Warnings are about the others."""
 
     deferred: list[str]
+    warnings: list[str]
 
 
 async def commit(backend: Leader, command: CommitDraft) -> Response:
@@ -59,7 +61,11 @@ async def commit(backend: Leader, command: CommitDraft) -> Response:
         group = _build_group(backend, writes, command.dropped, paths)
         if draft.misses_work(group):
             raise _build_outdated()
-        set_result(backend, response := json_response(CommittedView(deferred)))
+        replaced = [one for one in _list_deleted(backend, writes, Service) if one.id in command.deferrable]
+        warnings = backend.admission.list_warnings(
+            _apply(backend, writes), AcceptedRemoval(backend.store, replaced)
+        )
+        set_result(backend, response := json_response({"Deferred": deferred, "Warnings": warnings}))
         if writes and not (await acting.propose_admitted(acting.apply_policies((group,)))).accepted[0]:
             raise _build_outdated()
     drafts.discard(acting.identity, command.name)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import zlib
 from collections.abc import AsyncIterator
 from typing import Any, Final, cast
@@ -24,7 +25,7 @@ _SHARED: Final = frozenset(
     (
         *("state", "error", "role", "node_id", "node_addr", "is_manager", "is_leader", "remote_managers"),
         *("started", "leaderless_s", "cluster_events", "manager_health", "read_barrier", "staleness"),
-        *("engine", "extensions", "admission", "manager", "leader_parts", "own_ports", "query_usage"),
+        *("engine", "extensions", "manager", "leader_parts", "own_ports", "query_usage"),
         *("network_view", "get_overlay_names", "new_id", "now"),
     )
 )
@@ -44,6 +45,8 @@ class Draft:
         seed = zlib.crc32(base.new_id().encode())
         self._model = DraftModel(self.store, base.controllers.extensions, base.now(), seed)
         self.controllers = self._model.controllers
+        # The guards run at the commit. Like a plan, a draft may precede the upload of an image.
+        self.admission = dataclasses.replace(base.admission, guards=())
         self._turn = asyncio.Lock()
         self._known_work: set[str] = set()  # ids of the protected tasks that its writes were judged with
 

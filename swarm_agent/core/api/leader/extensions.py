@@ -106,7 +106,7 @@ class Admission:
     policies: tuple[WritePolicy, ...]
     surveys: tuple[Callable[[Reader], StartSurvey], ...]
     guards: tuple[Callable[[View, tuple[Group, ...]], tuple[Group, ...]], ...]
-    """These may refuse, or add writes that fail with a concurrent change. Dry runs and plans skip them."""
+    """These may refuse, or add writes that fail with a concurrent change. Dry runs and drafts skip them."""
 
     warnings: tuple[tuple[Cause, Rule[list[str]]], ...]
     """About an ``AcceptedChange``, each with the code of those that have none. They follow the core's own."""

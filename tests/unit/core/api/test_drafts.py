@@ -70,7 +70,7 @@ def test_draft_changes_nothing_until_one_entry_commits_it(tmp_path):
             ["old"],
             index,
         )
-        assert await succeed(home, "POST", DRAFT) == {"Deferred": []}
+        assert await succeed(home, "POST", DRAFT) == {"Deferred": [], "Warnings": []}
         assert (await list_names(home), store.index) == (["new"], index + 1)
         assert store.secrets.get(secret["ID"]).version == index + 1
         assert await read_cause(home, "GET", f"{DRAFT}/services") == (410, "draft_lost")
@@ -160,7 +160,7 @@ def test_deferrable_service_stays_unless_it_is_in_the_way(tmp_path):
         for id_ in ids:
             await succeed(home, "DELETE", f"{DRAFT}/services/{id_}?keepVolumes=1")
         new = await create(home, DRAFT, "new", 80, Mounts=mounts)
-        assert await succeed(home, "POST", DRAFT, {"Deferrable": ids}) == {"Deferred": ids[2:]}
+        assert (await succeed(home, "POST", DRAFT, {"Deferrable": ids}))["Deferred"] == ids[2:]
         assert await list_names(home) == ["apart", "new"]
         assert home.backend.store.services.get(new).predecessors == (ids[1],)
 

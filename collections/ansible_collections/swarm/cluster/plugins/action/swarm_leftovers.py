@@ -16,7 +16,7 @@ _IN_LOCKSTEP = ("linear", "debug", "mitogen_linear")
 
 
 class ActionModule(DeclaringAction):
-    """In check mode, its base shows the module what the earlier tasks would have changed."""
+    """In check mode, its base gives the module the draft with the changes of the earlier tasks."""
 
     kind = "leftovers"
     _supports_async = False

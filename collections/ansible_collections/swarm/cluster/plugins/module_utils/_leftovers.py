@@ -28,6 +28,7 @@ class Leftovers:
         self.gaps: list[str] = list(module.params["run"]["gaps"])
         self._owner, self._is_pruned = module.params["owner"], module.params["prune"]
         self._declared, self._playbook = module.params["run"]["declared"], module.playbook
+        self._is_check = module.check_mode
         self._client, self._warn = _client.Client.of(module), module.warn
 
     def run(self) -> None:
@@ -61,7 +62,7 @@ class Leftovers:
         return rules.list_undeclared(objects, record.owned, declared, set(record.owned.values()))
 
     def _sweep(self, undeclared: list[SwarmObject], objects: Objects, record: Record) -> None:
-        pruner, own = Pruner(self._client, self.report), []
+        pruner, own = Pruner(self._client, self.report, is_check=self._is_check), []
         for one in undeclared:
             playbook = record.owned[one.key].removeprefix(_ownership.SOURCE_PREFIX)
             if playbook == self._playbook:
@@ -70,9 +71,8 @@ class Leftovers:
                 self.report.add_undeclared(
                     one, f"another playbook declared it last ({playbook or 'unknown'})"
                 )
-        services = [one.spec for one in objects.values() if one.kind == "service"]
-        pruner.sweep(own, objects, services, lambda _one: self._is_pruned, pruner.find_needing_deployment)
-        if self._is_pruned and not self._client.check_mode:
+        pruner.sweep(own, objects, lambda _one: self._is_pruned, pruner.find_needing_deployment)
+        if self._is_pruned:
             remaining = fetch_objects(self._client)
             pruner.forget_empty_stacks({one.stack for one in own if one.stack}, remaining)
             record.store(self._client, remaining, {})

@@ -82,8 +82,7 @@ class _Claim:
             named = self._list_named(fetch_objects(self._client, with_logins=False))
             return [one for one in named if one.id not in self._earlier]
         adopts = not has_failed and _describes_object(self._kind, self._params)
-        if not self._client.check_mode:
-            _client.undisturbed(lambda: self._add(adopts=adopts))
+        _client.undisturbed(lambda: self._add(adopts=adopts))
         return []
 
     def _list_named(self, objects: Objects) -> list[SwarmObject]:

@@ -12,7 +12,7 @@ from ansible.module_utils.common.validation import check_type_dict
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, as_set, plain
-from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
+from ansible_collections.swarm.cluster.plugins.module_utils._drafts import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import merge_ports
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.text_files import decode_text
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nano_cpus, nanoseconds, size, text, text_map

@@ -14,7 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidde
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import find_logins
-from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
+from ansible_collections.swarm.cluster.plugins.module_utils._drafts import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.deployments import encode_file, send_project
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name

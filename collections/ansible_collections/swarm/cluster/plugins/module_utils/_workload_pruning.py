@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
-from ansible_collections.swarm.cluster.plugins.module_utils._client import DRY_RUN, ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._numbered_contents import list_needing_stacks
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     Key,
@@ -30,9 +30,10 @@ def release_shared(undeclared: list[SwarmObject], record: Record, report: Report
 
 
 class Pruner:
-    """``client.check_mode`` decides whether anything is removed."""
+    """``is_check``: the client writes to a simulated draft, in which no deployment gets a result."""
 
-    def __init__(self, client: Client, report: Report) -> None:
+    def __init__(self, client: Client, report: Report, *, is_check: bool = False) -> None:
+        self._is_check = is_check
         self._client = client
         self._report = report
         self._containers: dict[str, list[Json]] = {}
@@ -41,14 +42,14 @@ class Pruner:
         self,
         undeclared: list[SwarmObject],
         objects: Objects,
-        services: list[Json],
         is_pruned: Callable[[SwarmObject], bool],
         find_deployment: Callable[[SwarmObject], str],
     ) -> dict[Key, str]:
         """Prune or report each object, and return a user of each object that remains in use.
 
-        ``services``: the specifications of all services. ``find_deployment`` names one that needs an object.
+        ``find_deployment`` names a deployment that needs an object.
         """
+        services = [one.spec for one in objects.values() if one.kind == "service"]
         for one in (one for one in undeclared if one.kind == "service"):
             if not is_pruned(one):
                 self._report.add_undeclared(one, "")
@@ -65,7 +66,7 @@ class Pruner:
 
     def prune(self, one: SwarmObject, unless: str = "") -> bool:
         """Remove an object, and return whether it is gone. ``unless``: a reason to keep it."""
-        if reason := unless or self._remove(one):
+        if reason := unless or self.remove(one):
             self._report.add_undeclared(one, reason)
             return False
         self._report.add_removal(one)
@@ -101,7 +102,7 @@ class Pruner:
 
         In check mode, that is still the deployment which the run would replace, so it does not count.
         """
-        if self._client.check_mode or undeclared.kind not in ("secret", "config"):
+        if self._is_check or undeclared.kind not in ("secret", "config"):
             return ""
         stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id)
         return f"the last good deployment of stack {stacks[0]}" if stacks else ""
@@ -117,17 +118,15 @@ class Pruner:
         stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id, key)
         return f"a rollback of stack {undeclared.stack}" if undeclared.stack in stacks else ""
 
-    def _remove(self, undeclared: SwarmObject) -> str:
+    def remove(self, undeclared: SwarmObject) -> str:
         """Return why the swarm refuses to remove an object, or "" on success."""
-        if self._client.check_mode and undeclared.kind != "service":  # its users would be gone by then
-            return ""
         path = f"/{undeclared.kind}s/{undeclared.id}"
         if undeclared.kind == "service":
             path += "?keepVolumes=1"
         if undeclared.kind == "login":
             path = "/swarm-agent/logins/" + quote(undeclared.name, safe="")
         try:
-            answer = self._client.call("DELETE", DRY_RUN + path if self._client.check_mode else path)
+            answer = self._client.call("DELETE", path)
             self._report.warn((answer or {}).get("Warnings", []))
         except ApiError as error:
             if error.status in (400, 403, 409):

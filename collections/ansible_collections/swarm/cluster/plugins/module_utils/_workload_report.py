@@ -55,7 +55,7 @@ class Report:
         self._warnings += [text if label in text else f"{label}: {text}" for text in run.warnings]
 
     def add_run(self, run: EntryRun, *, is_new: bool) -> None:
-        """Add an entry's change. One that was refused in check mode depends on another entry's change."""
+        """Add an entry's change. One that was refused in check mode needs the change of another task."""
         self.add_warnings(run)
         label = run.entry.label
         if run.error:
@@ -70,6 +70,11 @@ class Report:
         if diff := run.result.get("diff"):
             diffs = split_diff(diff) if run.entry.kind == "config" else [diff]
             self._diffs += [{**one, "before_header": label, "after_header": label} for one in diffs]
+
+    def merge(self, other: Report) -> None:
+        """Add the undeclared objects and the warnings of another report."""
+        self._undeclared += other._undeclared
+        self._warnings += other._warnings
 
     def warn(self, warnings: list[str]) -> None:
         self._warnings += warnings

@@ -5,7 +5,7 @@
    owner has adopted is left to that owner.
 2. A secret, config or network stays while a service, a route or a backup target uses it.
 3. A service stays while its removal would, or might, delete an anonymous volume.
-4. An undeclared service goes last, when nothing calls it any more, unless the leader's plan needs it gone.
+4. An undeclared service goes last, when nothing calls it any more, unless it is in a change's way.
 5. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
 """
 
@@ -136,7 +136,7 @@ def _name_option(path: str) -> str:
 
 
 def find_adoption_problem(kind: str, plan: Json, foreign: Collection[str]) -> str:
-    """Return why the existing services ``foreign`` cannot be adopted, given their entry's dry run; or ""."""
+    """Return why the existing services ``foreign`` cannot be adopted, given their entry's result; or ""."""
     if kind == "service" and plan.get("reset"):
         return (
             f"exists, but was not created from this list. "

@@ -6,6 +6,7 @@ from swarm_agent.access.policy import quota
 from swarm_agent.access.policy.admission import replace_refused_revision
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.extensions import ControlExtensions
+from swarm_agent.core.control.orchestrator.upgrades import mark_upgrade
 from swarm_agent.data.backups.control.backup_first import BackupHold
 from swarm_agent.data.backups.control.backups import PasswordRetention
 from swarm_agent.data.backups.restore.isolation import RehearsalFilter
@@ -21,9 +22,6 @@ from swarm_agent.data.placement.shared_storage import SharedStorageFilter
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
-from swarm_agent.stacks.deployments.early_failure import EarlyFailure
-from swarm_agent.stacks.deployments.rollback_hold import RollbackHold, UpgradeHold
-from swarm_agent.stacks.deployments.upgrade_labels import mark_upgrade
 
 CONTROL = ControlExtensions(
     controllers=(
@@ -38,8 +36,8 @@ CONTROL = ControlExtensions(
     filters=(RehearsalFilter(), ServerFilter(), HostPathFilter(), SharedStorageFilter(), VolumeFilter()),
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
     slot_rules=(VolumeSlotRule(),),
-    task_holds=(VolumeHold(), ServerHold(), BackupHold(), UpgradeHold()),
-    update_rules=(VolumeUpdateRule(), RollbackHold(), EarlyFailure()),
+    task_holds=(VolumeHold(), ServerHold(), BackupHold()),
+    update_rules=(VolumeUpdateRule(),),
     # The core checks ports last in any case. Here, a taken port is reported before an exceeded quota.
     rollback_checks=(http_admission.check_service, must_be_free, quota.check_rollback),
     replica_limits=(quota.find_replica_limit,),

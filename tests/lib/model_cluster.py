@@ -10,6 +10,7 @@ from swarm_agent.core.control.model import ClusterModel
 from swarm_agent.core.control.orchestrator import jobs
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.revisions import revision_of
+from swarm_agent.core.control.service_changes import open_change
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -122,7 +123,7 @@ class ModelCluster(ClusterModel):
         revision = revision_of(service_id, spec, networks)
         job = JobStatus(last_execution=self.now) if defaults.is_job(spec) else None
         service = Service(id=service_id, spec=spec, revision_id=revision.id, job=job)
-        self.write(kept_paths.classify(self.store, service, revision), service)
+        self.write(kept_paths.classify(self.store, service, revision), open_change(None, service, self.now))
         return service_id
 
     def update(self, service_id: str, spec: ServiceSpec, networks: tuple[str, ...] = ()) -> None:
@@ -140,6 +141,7 @@ class ModelCluster(ClusterModel):
         )
         if service.job is not None:
             changed = jobs.again(changed, self.now)
+        changed = open_change(service, changed, self.now)
         revision = kept_paths.classify(self.store, changed, revision)
         self.write(*(() if self.store.revisions.get(revision.id) else (revision,)), changed)
 

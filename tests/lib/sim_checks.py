@@ -11,7 +11,6 @@ from swarm_agent.core.control.orchestrator import global_, jobs
 from swarm_agent.core.control.orchestrator.rebalance import SETTLING, suggest
 from swarm_agent.core.control.orchestrator.slot import given_up
 from swarm_agent.core.control.orchestrator.update import going
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.revisions import revision_of
 from swarm_agent.core.control.scheduler.start_order import choose_order, moves_start_first
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, bare, reserved
@@ -400,7 +399,7 @@ def _service(cluster: SimCluster, service: Service) -> str:
     if said := _left_behind(cluster, service):
         return f"{service.spec.name} {said}"
     old = [t for t in running if t.revision_id != service.revision_id]
-    if old and (update is None or update.state not in PAUSED):
+    if old and (update is None or not update.is_paused):
         return f"{service.spec.name} has {len(old)} tasks of an old revision"
     return ""
 

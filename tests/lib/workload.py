@@ -9,8 +9,6 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from swarm_agent.core.control.orchestrator.update import going
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec import defaults
@@ -444,7 +442,7 @@ def _sick(service: Service) -> bool:
 
 
 def _asks(service: Service) -> bool:
-    return service.update_status is not None and service.update_status.state in PAUSED and not going(service)
+    return service.update_status is not None and service.update_status.is_paused
 
 
 def _is_job(spec: Json) -> bool:

@@ -24,6 +24,7 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceSpec,
     TaskTemplate,
 )
+from swarm_agent.core.objects.stored.change_records import ServiceChange
 from swarm_agent.core.objects.stored.deployment_records import LEADER, Deployment, DeploymentAuthor
 from swarm_agent.core.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, ManagedVolume
@@ -50,7 +51,14 @@ def hide_in_service(service: Service) -> Service:
         spec=hide_in_spec(service.spec),
         previous_spec=service.previous_spec and hide_in_spec(service.previous_spec),
         update_status=status and _hide_in_update(status),
+        change=_hide_in_change(service.change),
     )
+
+
+def _hide_in_change(change: ServiceChange | None) -> ServiceChange | None:
+    if change is None:
+        return None
+    return replace(change, message=hide_in_text(change.message), previous=_hide_in_change(change.previous))
 
 
 def _hide_in_update(status: UpdateStatus) -> UpdateStatus:

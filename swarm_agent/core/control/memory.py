@@ -48,6 +48,7 @@ class Memory:
         self.unrenewed: dict[
             str, tuple[int, int]
         ] = {}  # one-off jobs: missed checks, and the next one's time
+        self.verdict_times: dict[str, int] = {}  # when each large service may be judged again
         self._forgotten: list[str] = []  # ids of deleted revisions
         usage.on_task = self._task_changed
 
@@ -61,6 +62,7 @@ class Memory:
             if change.old is None or change.new is None:
                 self.slots.pop(row.id, None)
                 self.unrenewed.pop(row.id, None)
+                self.verdict_times.pop(row.id, None)
             self._make_room()
         elif isinstance(row, Revision) and change.new is None:
             self._forgotten.append(row.id)

@@ -12,11 +12,9 @@ import msgspec
 
 from swarm_agent.core.control.allocator import allocate_network, allocate_service
 from swarm_agent.core.control.controller import run_all
-from swarm_agent.core.control.extensions import TaskHold
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.service import reconcile_service
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.scheduler.feasibility import local_volumes
 from swarm_agent.core.control.scheduler.scheduler import place
 from swarm_agent.core.control.tasks import live, predict_state
@@ -87,7 +85,7 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     if p.view.revisions.get(revision.id) is None:
         p.put(revision)
     p.put(_at_once(service))
-    for row in list_finished(p.view, p.extensions.task_holds, _at_once(service), p.now):
+    for row in list_finished(p.view, _at_once(service), p.now):
         p.put(row)
     _run(p, service.id)
     after = filter(_fills_slot, p.view.tasks.by("service", service.id))
@@ -105,11 +103,11 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     )
 
 
-def list_finished(view: View, holds: Sequence[TaskHold], service: Service, now: int) -> list[Service | Task]:
+def list_finished(view: View, service: Service, now: int) -> list[Service | Task]:
     """Return the rows as they are once the protected work has ended for which a service's change waits."""
     rows: dict[str, Service | Task] = {}
-    own = protection.list_work(view, holds, service, now)
-    for work in (*own, *protection.list_dependent_work(view, holds, service, now)):
+    own = protection.list_work(view, service, now)
+    for work in (*own, *protection.list_dependent_work(view, service, now)):
         task, owner = work.task, view.services.get(work.task.service_id)
         if owner is not None and (owner.job is not None or dependencies.is_awaited(view, owner)):
             status = msgspec.structs.replace(task.status, state=TaskState.COMPLETE, finished_at=now)
@@ -155,7 +153,7 @@ def _at_once(service: Service) -> Service:
     labels = {key: value for key, value in service.spec.labels.items() if key != f"{PREFIX}depends-on"}
     spec = msgspec.structs.replace(service.spec, update_config=config, labels=labels)
     status = service.update_status
-    is_paused = status is not None and status.state in PAUSED
+    is_paused = status is not None and status.is_paused
     return msgspec.structs.replace(service, spec=spec, update_status=status if is_paused else None)
 
 

@@ -2,7 +2,7 @@
 
 A client's command opens it in the same write, if that changes the spec or outdates the record. For every
 other writer, one rule applies: the service's controller replaces a record that is missing or outdated.
-That covers rotations, scheduled runs, and whatever an earlier release has stored. The autoscaler outdates
+That covers scheduled runs, and whatever an earlier release has stored. The autoscaler outdates
 no record.
 """
 
@@ -77,7 +77,8 @@ def _is_current(service: Service, change: ServiceChange) -> bool:
 def _continues(last: ServiceChange, change: ServiceChange, service: Service) -> bool:
     if service.stopped_at or last.kind == ChangeKind.STOP:
         return False
-    return (last.revision_id, last.iteration) == (change.revision_id, change.iteration)
+    is_same = (last.revision_id, last.iteration) == (change.revision_id, change.iteration)
+    return is_same or change.kind == ChangeKind.ROTATION
 
 
 def _classify(before: Service | None, after: Service) -> ChangeKind:

@@ -1,4 +1,4 @@
-"""Classifies a slot. ``service_state`` sums slots up; other code only formats or applies thresholds. Pure.
+"""Classifies the slots of a service. Other code only formats or applies thresholds. Pure.
 
 The first rule that applies to the slot's newest live task decides:
 
@@ -16,15 +16,17 @@ All times come from the tasks, so an unchanged deployment or a new leader hides 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple
 
 from swarm_agent.core.control.first_health import suggest_longer_start
-from swarm_agent.core.control.orchestrator import dependencies, recovery
+from swarm_agent.core.control.orchestrator import dependencies, jobs, recovery
 from swarm_agent.core.control.orchestrator.restart import carry_failures, ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import has_given_up
 from swarm_agent.core.control.orchestrator.slot import completed, decisive, newest
-from swarm_agent.core.control.tasks import is_fenced, live, lost_node
+from swarm_agent.core.control.revisions import up_to_date
+from swarm_agent.core.control.tasks import group_by_slot, is_fenced, live, lost_node
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.redaction import redact
@@ -102,6 +104,53 @@ class SlotState(NamedTuple):
     def is_resting(self) -> bool:
         """Whether its task has succeeded, and is restarted much later or never."""
         return self.reason in (StateReason.COMPLETED, StateReason.IDLE)
+
+
+class ServiceSlots(NamedTuple):
+    """``desired``: slots or, of a job, completions.
+
+    Unlike in Docker, a node counts for a global service while its task waits for a restart or was given up.
+    """
+
+    slots: list[SlotState]  # without empty ones; of a job, those of its current run
+    unsettled: list[SlotState]
+    desired: int
+    is_settled: bool  # all slots work or rest with the current revision; of a job: its run is over
+    failure: Task | None = None  # of a job whose run has failed for good: its last failed task
+
+
+def classify_slots(view: View, service: Service, now: int) -> ServiceSlots:
+    tasks = list_current_run(service, view.tasks.by("service", service.id))
+    every = [classify_slot(view, service, slot, now) for slot in group_by_slot(tasks).values()]
+    slots = [slot for slot in every if slot.reason != StateReason.NO_TASK]
+    is_global, failure = defaults.is_global(service.spec), None
+    if service.job is not None:
+        desired = len(slots) if is_global else defaults.job(service.spec).total
+        unsettled = [slot for slot in slots if not slot.is_resting]
+        is_over = jobs.waits_for_its_time(service) or jobs.finished(service, tasks)
+        if is_over and len(slots) - len(unsettled) < desired:
+            ended = (slot.task for slot in every if not slot.is_resting)
+            failure = max(ended, key=lambda task: (has_failed(task), ended_at(task)), default=None)
+        return ServiceSlots(slots, unsettled, desired, is_over, failure)
+    unsettled = [slot for slot in slots if not is_slot_settled(view, slot)]
+    if not is_global:
+        desired = defaults.replicas(service.spec)
+        return ServiceSlots(slots, unsettled, desired, len(slots) - len(unsettled) >= desired)
+    # A node where it has completed no longer counts.
+    unsettled = [slot for slot in unsettled if slot.reason != StateReason.COMPLETED]
+    desired = sum(slot.reason != StateReason.COMPLETED for slot in slots)
+    return ServiceSlots(slots, unsettled, desired, bool(slots) and not unsettled)
+
+
+def list_current_run(service: Service, tasks: Iterable[Task]) -> list[Task]:
+    """Leave out the tasks that are being removed, and those of a job's earlier runs."""
+    run = service.job.iteration if service.job is not None else None
+    return [t for t in tasks if t.desired_state != TaskState.REMOVE and run in (None, t.iteration)]
+
+
+def is_slot_settled(view: View, slot: SlotState) -> bool:
+    task = slot.task if slot.is_resting else slot.working
+    return task is not None and up_to_date(view, task)
 
 
 def classify_slot(view: View, service: Service, slot: list[Task], now: int) -> SlotState:

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.spec.diff import changed_paths
 from swarm_agent.core.objects.stored.records import Service, Stack
@@ -49,4 +48,4 @@ def _is_rollback(old: Service, new: Service) -> bool:
 
 
 def _is_paused(service: Service) -> bool:
-    return service.update_status is not None and service.update_status.state in PAUSED
+    return service.update_status is not None and service.update_status.is_paused

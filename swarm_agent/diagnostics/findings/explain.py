@@ -24,7 +24,7 @@ from swarm_agent.core.control.scheduler.rejections import (
     refusal_of,
 )
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.slot_states import StateReason, count_failures
+from swarm_agent.core.control.slot_states import StateReason, count_failures, list_current_run
 from swarm_agent.core.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.core.control.work_queue import Quarantine
 from swarm_agent.core.objects.causes import decoder
@@ -44,12 +44,10 @@ from swarm_agent.data.placement import single_writer
 from swarm_agent.data.placement.volume_affinity import choose_node
 from swarm_agent.diagnostics.findings import autoscaling
 from swarm_agent.shared.durations import duration_text
-from swarm_agent.stacks.deployments.rollback_hold import UpgradeHold
 from swarm_agent.stacks.deployments.service_state import (
     ServiceState,
     classify_service,
     find_culprit,
-    list_current_run,
 )
 from swarm_agent.stacks.planning.update_forecast import describe_obstacle
 
@@ -125,12 +123,11 @@ def standing(
 
 def _list_awaited_work(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
     """Name the protected work for which a change of the service, or a drain of its nodes, waits."""
-    holds = (UpgradeHold(),)
-    found = list(protection.list_awaited(view, holds, service, now))
+    found = list(protection.list_awaited(view, service, now))
     if drained := {t.node_id for t in tasks if at_work(t) and draining(view.nodes.get(t.node_id))}:
-        own = protection.list_work(view, holds, service, now)
-        found += (work for work in own if work.task.node_id in drained and not work.is_presumed)
-        found += protection.list_dependent_work(view, holds, service, now)
+        own = protection.list_work(view, service, now)
+        found += (work for work in own if work.task.node_id in drained)
+        found += protection.list_dependent_work(view, service, now)
     by_service = {work.task.service_id: work for work in found}
     return [protection.describe_wait(view, work) for work in by_service.values()]
 

@@ -9,7 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_agent.core.control.orchestrator.update_budget import get_listen_deadline
+from swarm_agent.core.control.orchestrator.deadlines import LISTEN_DEADLINE
+from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects.examination import PROXY_ERRORS, TASK_ERRORS, Examination
 from swarm_agent.core.objects.findings import CRITICAL, WARNING
@@ -145,9 +146,8 @@ def _format_url(service: Service) -> str:
 
 def _is_overdue(service: Service, task: Task, now: int) -> bool:
     """A long progress deadline does not postpone the finding for more than the default one."""
-    return task.awaits_port and now >= (
-        get_listen_deadline(service, task) or task.updated_at + PROGRESS_DEADLINE
-    )
+    allowed = PROGRESS_DEADLINE if DEADLINE_LABEL in service.spec.labels else LISTEN_DEADLINE
+    return task.awaits_port and now >= task.updated_at + allowed
 
 
 def list_problems(record: SiteCertificate, now: int) -> Iterator[NameProblem]:

@@ -12,10 +12,9 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator import dependencies, upgrades
-from swarm_agent.core.control.orchestrator.restart import has_failed
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.start_order import choose_settings
-from swarm_agent.core.control.slot_states import GRACE, SlotState, StateReason
+from swarm_agent.core.control.slot_states import GRACE, SlotState, StateReason, is_slot_settled
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
@@ -23,13 +22,12 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment
-from swarm_agent.core.objects.stored.records import Service, Stack, Task
+from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import hidden_files, volume_data, volumes
 from swarm_agent.https.control import maintenance
-from swarm_agent.shared.durations import duration_text
-from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
+from swarm_agent.stacks.deployments import certificates, results, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,
     get_revision_number,
@@ -44,10 +42,8 @@ from swarm_agent.stacks.deployments.service_state import (
     find_culprit,
     has_rolled_itself_back,
     is_serving,
-    is_slot_settled,
     summarize_service,
 )
-from swarm_agent.stacks.deployments.verdict import judge
 from swarm_agent.stacks.deployments.waiting_note import describe_new
 from swarm_agent.stacks.planning import start_warnings
 from swarm_agent.status import closed_ports
@@ -182,35 +178,6 @@ def _describe_task(store: Store, task: Task, wait: str) -> Json:
     return fact
 
 
-def _is_rollback_held(store: Store, service: Service, tasks: list[Task], now: int) -> bool:
-    """Whether the update has a failure, and its own ``failure_action`` has to wait for another replica."""
-    if defaults.update(service.spec.update_config).failure_action != "rollback":
-        return False
-    has_crashed = any(has_failed(task) and task.revision_id == service.revision_id for task in tasks)
-    is_broken = has_crashed or bool(route_errors.describe_failure(service))
-    return is_broken and rollback_hold.find_hold(store, service, now, restored=service.previous_spec) > 0
-
-
-def describe_services(store: Store, stack: Stack | None, services: list[Service], now: int) -> list[Json]:
-    """Return the progress of a stack's services. A failed one names what the stack's rollback waits for."""
-    found = [progress_of(store, service, now) for service in services]
-    if stack is None or not stack.is_deploying:
-        return found
-    if not any(rollback_hold.find_hold(store, service, now or store.now) for service in services):
-        return found
-    verdict = judge(store, stack, now or store.now)
-    for failed in (one for one in found if verdict.upgrading and one["Name"] == verdict.service):
-        names = ", ".join(sorted(one.spec.name or "" for one in verdict.upgrading))
-        allowed = duration_text(max(rollback_hold.get_allowed_time(one.spec) for one in verdict.upgrading))
-        wait = f"the rollback waits up to {allowed} for {names}, whose new image may be upgrading its data"
-        failed["Message"] = "; ".join(filter(None, (failed["Message"], wait)))
-        failed["Warnings"].append(
-            f"service {verdict.service} has failed, and {wait}. If the logs show that no upgrade is running, "
-            f"run swarmctl stack rollback {stack.id} --force"
-        )
-    return found
-
-
 def _describe_update(service: Service, reason: StateReason) -> str:
     """Return the message of the last update, unless that has ended as requested or a newer problem exists."""
     status = service.update_status
@@ -251,8 +218,6 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     )
     if state in ("starting", "updating"):
         message = next((slot.task.status.message for slot in unsettled if slot.task.awaits_port), message)
-    if state == "updating" and _is_rollback_held(store, service, tasks, now or store.now):
-        message = "a rollback waits for the tasks that may be upgrading their data"
     moving = [*failed, *(t for t in tasks if not t.status.state.terminal and not t.ready)]
     return {
         "Name": spec.name,

@@ -113,6 +113,8 @@ async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bo
         )
     try:
         plan = restoration.plan_undo(backend.store, stack)
+        if risk := restoration.describe_risk(backend.store, stack, plan):
+            return await _end(backend, stack, verdict, f"it is not rolled back, because {risk}")
         cause = decoder.reword_undone_failure(failure)
         ended = history.end_latest(stack, "rolled back", backend.now(), cause, verdict.service)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))

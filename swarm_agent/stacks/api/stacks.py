@@ -35,7 +35,7 @@ from swarm_agent.data.findings.failovers import show_failovers
 from swarm_agent.data.operations.stack_data import describe_data
 from swarm_agent.stacks.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.stacks.api.preparation.steps import StackPreparation
-from swarm_agent.stacks.api.progress import describe_change, describe_results, describe_services
+from swarm_agent.stacks.api.progress import describe_change, describe_results, progress_of
 from swarm_agent.stacks.api.stack_draft import list_of_stack, with_ids
 from swarm_agent.stacks.compose.export import compose_file
 from swarm_agent.stacks.compose.relative.paths import NeededMounts
@@ -249,7 +249,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     closed = [url for one in services for url in list_closed_urls(one.spec.labels)]
     return {
         "Name": wanted,
-        "Services": describe_services(store, stack, services, now),
+        "Services": [progress_of(store, service, now) for service in services],
         **{
             f"{kind.__name__}s": sorted(row.spec.name for row in list_of_stack(store, kind, wanted))
             for kind in (Network, Secret, Config)

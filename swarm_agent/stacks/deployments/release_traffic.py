@@ -13,7 +13,7 @@ used last served its own. The first rule that applies to a service decides:
 A service may also be the backend of a route whose own tasks have not changed. Once a deployment has replaced
 all its tasks, all routes of the stack are therefore compared with the time before it. The
 record belongs to the updates that were still open then. Nothing shows when a backend without a health check
-has started, so it gets ``MAX_EXCUSE``, or the time of an upgrade of data if it would be rolled back.
+has started, so it gets ``MAX_EXCUSE``.
 
 After a failed release, a route need not have been served, unless it had failed before that release too. If
 the old tasks failed it for another reason, the same rules record an *outage*, which only warns and gives way
@@ -33,17 +33,14 @@ from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.labels.http_routes import HttpRoute, get_route_name
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.samples import MIN_REFUSALS, RequestStreak
-from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment, RouteErrors
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import rollback_hold
 from swarm_agent.stacks.deployments.failed_releases import find_previous_failure
 from swarm_agent.stacks.deployments.verdict import MIN_MONITOR
 
@@ -248,8 +245,6 @@ def _decide_as_backend(
         stored = RouteErrors(revision_id=service.revision_id, since=now, deployed_at=since)
     are_checked = all(upgrades.has_health_check(one.spec) for one in updated)
     grace = MIN_DURATION_S * SECOND if are_checked else MAX_EXCUSE
-    if now - stored.since >= grace and any(_may_be_upgrading(view, one, now) for one in updated):
-        stored = replace(stored, since=now)
     found = []
     for routed, route, failing, broken_by in broken:
         label = options(routed.spec.labels).route_errors
@@ -328,25 +323,6 @@ def _is_replacing_tasks(view: View, service: Service) -> bool:
         return False
     tasks = [task for task in view.tasks.by("service", service.id) if task.node_id and at_work(task)]
     return not tasks or not all(task.ready and up_to_date(view, task) for task in tasks)
-
-
-def _may_be_upgrading(view: View, service: Service, now: int) -> bool:
-    """Whether a rollback could interrupt an upgrade whose end neither a check nor a route shows.
-
-    A project's own builds do not count: their errors are far more often those of a bad release.
-    """
-    spec = service.spec
-    rolls_back = (
-        _is_watched(view, service) or defaults.update(spec.update_config).failure_action == "rollback"
-    )
-    is_built = is_uploaded(defaults.container(spec.task_template).image or "")
-    is_observed = upgrades.has_health_check(spec) or options(spec.labels).routes
-    if not rolls_back or is_built or is_observed or upgrades.DEADLINE_LABEL in spec.labels:
-        return False
-    if rollback_hold.never_converts(spec):
-        return False
-    ready = (task for task in view.tasks.by("service", service.id) if task.ready)
-    return any(upgrades.is_upgrade(task) and now < upgrades.get_upgrade_deadline(task) for task in ready)
 
 
 def _select_route(route: HttpRoute, streaks: Sequence[RequestStreak]) -> list[RequestStreak]:

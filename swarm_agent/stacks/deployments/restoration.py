@@ -22,7 +22,7 @@ from typing import NamedTuple
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import dependencies, upgrades
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.references import Reference, references, versions
 from swarm_agent.core.control.replica_count import keep_live_count
@@ -40,7 +40,7 @@ from swarm_agent.core.objects.stored.deployment_records import DeployedService, 
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
 from swarm_agent.https.control.route_secrets import find_secret
-from swarm_agent.stacks.deployments import history, rollback_hold
+from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 
@@ -122,21 +122,12 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
     return plan._replace(warnings=warnings + plan.warnings, inputs=target.inputs if target else None)
 
 
-def list_interrupted(
-    view: View, stack: Stack, plan: StackRestoration, now: int, blamed_id: str = ""
-) -> list[Service]:
-    """Return the services that may be upgrading their data, and whose new image the plan would stop."""
+def describe_risk(view: View, stack: Stack, plan: StackRestoration) -> str:
+    """Return why the swarm must not carry out a plan by itself; "" if it may."""
     specs = {one.spec.name: one.spec for one in plan.restored}
-    images = {name: defaults.container(spec.task_template).image for name, spec in specs.items()}
-    found = []
-    for service in list_services(view, stack.id):
-        image = defaults.container(service.spec.task_template).image
-        is_stopped = service.spec.name in plan.removed or images.get(service.spec.name, image) != image
-        if is_stopped and rollback_hold.find_hold(
-            view, service, now, blamed_id, specs.get(service.spec.name)
-        ):
-            found.append(service)
-    return found
+    restored = (one for one in list_services(view, stack.id) if one.spec.name in specs)
+    risks = (upgrades.describe_rollback_risk(view, one, specs[one.spec.name]) for one in restored)
+    return next(filter(None, risks), "")
 
 
 def _describe_route_secrets(

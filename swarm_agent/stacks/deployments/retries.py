@@ -4,7 +4,7 @@ A service is retried if it would stay failed, or wait for minutes, although the 
 
 1. A job without a schedule has failed, or was abandoned and has no task that runs: it runs again.
 2. Its tasks were given up, or wait in a crash loop: they start at once.
-3. Failures have paused its update: the same, and ``orchestrator.update_trial`` resumes the update. This
+3. Failures have paused its update: the same, and ``orchestrator.update`` resumes the update. This
    excludes a task that has missed its deadline and is still trying to start, because that cause is current.
 
 A retry adds no deployment, so the repetitions of a broken release do not push others out of the history.

@@ -12,20 +12,15 @@ The first rule that applies gives the reason:
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import NamedTuple
 
 import msgspec
 
-from swarm_agent.core.control.orchestrator import dependencies, jobs, stopping
+from swarm_agent.core.control.orchestrator import dependencies, stopping
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED
-from swarm_agent.core.control.revisions import up_to_date
-from swarm_agent.core.control.slot_states import SlotState, StateReason, classify_slot, count_failures
-from swarm_agent.core.control.tasks import group_by_slot
+from swarm_agent.core.control.slot_states import SlotState, StateReason, classify_slots, count_failures
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -96,25 +91,7 @@ def classify_service(view: View, service: Service, now: int) -> ServiceState:
     if service.stopped_at:
         halted = StateReason.STOPPED if stopping.has_stopped(view, service.id) else StateReason.STOPPING
         return ServiceState(halted, None, [], 0, True, "", None)
-    tasks = list_current_run(service, view.tasks.by("service", service.id))
-    every = [classify_slot(view, service, slot, now) for slot in group_by_slot(tasks).values()]
-    slots = [slot for slot in every if slot.reason != StateReason.NO_TASK]
-    is_global, failure = defaults.is_global(service.spec), None
-    if service.job is not None:
-        desired = len(slots) if is_global else defaults.job(service.spec).total
-        unsettled = [slot for slot in slots if not slot.is_resting]
-        is_settled = jobs.waits_for_its_time(service) or jobs.finished(service, tasks)
-        if is_settled and len(slots) - len(unsettled) < desired:
-            ended = (slot.task for slot in every if not slot.is_resting)
-            failure = max(ended, key=lambda task: (has_failed(task), ended_at(task)), default=None)
-    else:
-        unsettled = [slot for slot in slots if not is_slot_settled(view, slot)]
-        desired = defaults.replicas(service.spec)
-        is_settled = len(slots) - len(unsettled) >= desired
-        if is_global:  # a node where it has completed no longer counts
-            unsettled = [slot for slot in unsettled if slot.reason != StateReason.COMPLETED]
-            desired = sum(slot.reason != StateReason.COMPLETED for slot in slots)
-            is_settled = bool(slots) and not unsettled
+    slots, unsettled, desired, is_settled, failure = classify_slots(view, service, now)
     update = classify_update(service)
     reason, obstacle = _summarize(slots, unsettled, is_settled=is_settled), ""
     if update is not None and (update != StateReason.ROLLED_BACK or is_settled):
@@ -173,7 +150,7 @@ def classify_update(service: Service) -> StateReason | None:
     status = service.update_status
     if status is not None and status.is_retried:
         return StateReason.UPDATING
-    if status is not None and status.state in PAUSED:
+    if status is not None and status.is_paused:
         return StateReason.PAUSED if status.cause.code == Cause.REQUESTED else StateReason.UPDATE_FAILED
     return None if status is None else _UPDATES.get(status.state)
 
@@ -199,11 +176,6 @@ def _is_steady(view: View, task: Task | None, now: int) -> bool:
     return task is not None and now - task.status.started_at >= STEADY and not count_failures(view, task, now)
 
 
-def is_slot_settled(view: View, slot: SlotState) -> bool:
-    task = slot.task if slot.is_resting else slot.working
-    return task is not None and up_to_date(view, task)
-
-
 def find_culprit(view: View, service: Service, state: ServiceState) -> Task | None:
     """Return the task whose error and log best explain why the service or its last update does not work."""
     suspects = [slot.exit for slot in state.slots if slot.exit is not None]
@@ -217,12 +189,6 @@ def find_culprit(view: View, service: Service, state: ServiceState) -> Task | No
             suspects += (t for t in tasks if has_failed(t) and t.revision_id != service.revision_id)
     waiting = (slot.task for slot in state.slots if slot.task.awaits_port)
     return max(suspects, key=ended_at, default=None) or next(waiting, None)
-
-
-def list_current_run(service: Service, tasks: Iterable[Task]) -> list[Task]:
-    """Leave out the tasks that are being removed, and those of a job's earlier runs."""
-    run = service.job.iteration if service.job is not None else None
-    return [t for t in tasks if t.desired_state != TaskState.REMOVE and run in (None, t.iteration)]
 
 
 def _summarize(slots: list[SlotState], unsettled: list[SlotState], *, is_settled: bool) -> StateReason:

@@ -29,13 +29,20 @@ from typing import NamedTuple
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator import global_
+from swarm_agent.core.control.orchestrator.deadlines import find_deadline
 from swarm_agent.core.control.orchestrator.dependencies import runs_once
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed, ran_long
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
-from swarm_agent.core.control.orchestrator.update_budget import extend_for_upgrade, get_start_deadline
 from swarm_agent.core.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.core.control.revisions import up_to_date
-from swarm_agent.core.control.slot_states import SlotState, StateReason, classify_slot, describe_exit
+from swarm_agent.core.control.service_changes import get_change
+from swarm_agent.core.control.slot_states import (
+    SlotState,
+    StateReason,
+    classify_slot,
+    describe_exit,
+    is_slot_settled,
+)
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
@@ -51,8 +58,6 @@ from swarm_agent.shared.durations import duration_text
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import (
     has_replaced_worker,
-    list_interrupted,
-    plan_undo,
     was_changed_since,
 )
 from swarm_agent.stacks.deployments.service_state import (
@@ -61,7 +66,6 @@ from swarm_agent.stacks.deployments.service_state import (
     classify_update,
     find_culprit,
     has_rolled_itself_back,
-    is_slot_settled,
 )
 from swarm_agent.stacks.deployments.texts import format_failure
 
@@ -97,7 +101,6 @@ class DeploymentVerdict(NamedTuple):
     started_at: int = 0  # of the last task that has started
     cause: str = ""  # the failure's ``Cause``
     route: str = ""  # the URL whose requests fail
-    upgrading: tuple[Service, ...] = ()  # those for which the rollback of a failed deployment waits
     is_steady: bool = False  # a task has run steadily
     doubt: str = ""  # why a success or a stopped service has no evidence
 
@@ -129,9 +132,7 @@ def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
     verdict = next(stranded, None) or judge_services(view, own, deployment.at, now)
     if not verdict.failure:
         return verdict._replace(pending=verdict.pending or now < deployment.at + MIN_MONITOR)
-    blamed_id = verdict.task.id if verdict.task is not None else ""
-    upgrading = tuple(list_interrupted(view, stack, plan_undo(view, stack), now, blamed_id))
-    return verdict._replace(pending=verdict.pending or bool(upgrading), upgrading=upgrading)
+    return verdict
 
 
 def judge_services(
@@ -384,12 +385,10 @@ def _judge_slot(
     if last is not None and (slot.reason == StateReason.GIVEN_UP or (loops and is_recent)):
         return DeploymentVerdict(slot.reason, failure=describe_exit(view, last, slot.failures), task=last)
     culprit = task if task.awaits_port or (task.status.err and last is None) else last
-    began = max(task.created_at, task.start_after)
-    if deadline := get_start_deadline(service, task):
-        deadline = extend_for_upgrade(view, service, task, deadline, now)
-    if deadline is None or slot.running is not None or now < deadline + max(0, since - began):
+    deadline = find_deadline(view, service, task, max(since, get_change(service).opened_at), now)
+    if slot.running is not None or not deadline.is_missed(now):
         return DeploymentVerdict(slot.reason, pending=True, task=culprit)
-    allowed = duration_text((deadline - began) // defaults.SECOND * defaults.SECOND)
+    allowed = duration_text(deadline.allowed)
     cause = f", because {slot.fault.cause}" if slot.fault is not None else ""
     return DeploymentVerdict(
         slot.reason, failure=f"a task did not start within {allowed}{cause}", task=culprit

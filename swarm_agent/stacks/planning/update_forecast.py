@@ -10,7 +10,7 @@ from collections import Counter, deque
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService
 from swarm_agent.core.control.orchestrator import global_
-from swarm_agent.core.control.orchestrator.update_progress import PAUSED, Rules
+from swarm_agent.core.control.orchestrator.update_takeover import get_settings
 from swarm_agent.core.control.revisions import same_but_placement, up_to_date
 from swarm_agent.core.control.scheduler.capacity import CapacityForecast
 from swarm_agent.core.control.scheduler.feasibility import static_refusal
@@ -40,7 +40,11 @@ def list_update_warnings(view: View, usage: ClusterUsage, service: Service, revi
     rollout = _Rollout(view, usage, service, revision)
     if warning := _describe_failure(rollout, start_first=first):
         return [warning]
-    if not first or Rules(service, 0).back or not (reasons := rollout.find_next_obstacle()):
+    if (
+        not first
+        or (service.update_status and service.update_status.is_rollback)
+        or not (reasons := rollout.find_next_obstacle())
+    ):
         return []
     need = "with order start-first, a new task needs a node while the old one still runs"
     return [f"updates will fail: {need}, and there is no suitable node ({reasons}). {_ADVICE}"]
@@ -67,7 +71,7 @@ def describe_obstacle(view: View, usage: ClusterUsage, service: Service) -> str:
 
 
 def _starts_first(service: Service) -> bool:
-    return Rules(service, 0).config.order == "start-first"
+    return get_settings(service).order == "start-first"
 
 
 def _describe_failure(rollout: _Rollout, *, start_first: bool) -> str:
@@ -248,7 +252,7 @@ class _Rollout:
             return True
         if service.id == self.service.id or task.revision_id == service.revision_id:
             return False
-        paused = service.update_status is not None and service.update_status.state in PAUSED
+        paused = service.update_status is not None and service.update_status.is_paused
         return not paused and not up_to_date(self._view, task)
 
     def find_next_obstacle(self) -> str:

@@ -27,7 +27,6 @@ from swarm_agent.core.control.orchestrator import (
     slot_index,
     task_reaper,
     update,
-    update_progress,
 )
 from swarm_agent.core.control.orchestrator.restart import restart
 from swarm_agent.core.control.scheduler import feasibility, start_order
@@ -237,25 +236,14 @@ def secrets_are_left_on_the_node(m: pytest.MonkeyPatch) -> None:
 
 
 def updates_do_not_count_who_is_on_its_way(m: pytest.MonkeyPatch) -> None:
-    real = update_progress.Touched.__init__
-
-    def init(self: update_progress.Touched, *arguments: Any) -> None:
-        real(self, *arguments)
-        self.unreached = 0
-
-    m.setattr(update_progress.Touched, "__init__", init)
+    real = update._list_end_times
+    m.setattr(update, "_list_end_times", lambda *arguments: [at for at in real(*arguments) if at])
 
 
 def whoever_has_begun_has_come_to_run(m: pytest.MonkeyPatch) -> None:
     """A slot counts as updated as soon as its new task is made."""
-    real = update_progress.SlotProgress.__init__
-
-    def init(self: update_progress.SlotProgress, *arguments: Any) -> None:
-        real(self, *arguments)
-        if self.fresh and not self.reached_at:
-            self.reached_at, self.stalled_at = 1, 0
-
-    m.setattr(update_progress.SlotProgress, "__init__", init)
+    real = update._list_end_times
+    m.setattr(update, "_list_end_times", lambda *arguments: [at or 1 for at in real(*arguments)])
 
 
 def start_first_stops_at_once(m: pytest.MonkeyPatch) -> None:

@@ -90,14 +90,14 @@ class Draft:
         return not self._list_work(self.store.base, group) <= self._known_work
 
     def _list_work(self, view: View, group: Group) -> set[str]:
-        holds, now = self.controllers.extensions.task_holds, self._base.now()
+        now = self._base.now()
         ids = [one.record.id for one in group.writes if isinstance(one, Put) and type(one.record) is Service]
         ids += [one.id for one in group.writes if isinstance(one, Delete) and one.kind == "service"]
         return {
             work.task.id
             for service in filter(None, map(view.services.get, ids))
             for find in (protection.list_work, protection.list_dependent_work)
-            for work in find(view, holds, service, now)
+            for work in find(view, service, now)
         }
 
     def hold_services(self) -> contextlib.nullcontext[None]:

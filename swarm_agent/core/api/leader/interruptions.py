@@ -20,8 +20,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
 from swarm_agent.core.control.orchestrator import dependencies, protection
+from swarm_agent.core.control.orchestrator.protection import ProtectedWork
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import at_work, draining
 from swarm_agent.core.http.server import Response, json_response
@@ -63,20 +63,18 @@ class InterruptionGuard:
         self._is_dry_run = isinstance(command, DryRun) or getattr(command, "dry_run", False)
         self._command = command = command.command if isinstance(command, DryRun | Preview) else command
         self._is_forced = is_forced or (isinstance(command, ControlServices | RunJob) and command.force)
-        # The verdict on a deployment has waited for every upgrade but the one that has failed.
+        # An automatic rollback has already checked that it is safe for the data.
         self._ends_upgrades = isinstance(command, FinishDeployment)
         self._warnings: list[str] = []
         self._interrupted: dict[str, str] = {}  # a warning for each service
 
-    def admit(
-        self, view: View, holds: Sequence[TaskHold], groups: tuple[Group, ...], now: int
-    ) -> tuple[Group, ...]:
+    def admit(self, view: View, groups: tuple[Group, ...], now: int) -> tuple[Group, ...]:
         """Return the groups to propose. Raises FailedPrecondition or PermissionDenied."""
         if isinstance(self._command, AbandonRun):  # it withdraws only the tasks that have not started
             return groups
         admitted, self._warnings = [], []
         for group in groups:
-            every = list(_list_interruptions(view, holds, group, now))
+            every = list(_list_interruptions(view, group, now))
             if self._is_forced and not all(self._may_force(one.work) for one in every):
                 raise PermissionDenied(
                     "forcing this change would interrupt the work of a service that this identity does not "
@@ -93,10 +91,10 @@ class InterruptionGuard:
             admitted.append(_end_protection(view, group, forced, now))
         return tuple(admitted)
 
-    def list_releases(self, view: View, holds: Sequence[TaskHold], now: int) -> tuple[Group, ...]:
+    def list_releases(self, view: View, now: int) -> tuple[Group, ...]:
         """Return the writes with which a forced command ends the waits of earlier changes."""
         services = _list_declared(view, self._command) if self._is_forced else ()
-        awaited = (one for service in services for one in protection.list_awaited(view, holds, service, now))
+        awaited = (one for service in services for one in protection.list_awaited(view, service, now))
         found = list(filter(self._may_force, awaited))
         self._note_interrupted(view, found)
         if self._is_dry_run or not found:
@@ -142,50 +140,43 @@ def _list_declared(view: View, command: object) -> Iterable[Service]:
     return ()
 
 
-def _list_interruptions(
-    view: View, holds: Sequence[TaskHold], group: Group, now: int
-) -> Iterator[Interruption]:
+def _list_interruptions(view: View, group: Group, now: int) -> Iterator[Interruption]:
     for write in group.writes:
         if isinstance(write, Put) and isinstance(write.record, Node):
-            yield from _judge_node(view, holds, write.record, now)
+            yield from _judge_node(view, write.record, now)
         elif isinstance(write, Put) and isinstance(write.record, Service):
             if before := view.services.get(write.record.id):
-                yield from _judge_service(view, holds, before, write.record, now)
+                yield from _judge_service(view, before, write.record, now)
         elif isinstance(write, Delete) and write.kind == "service":
             before = view.services.get(write.id)
             if before is not None and not (_is_unconnected(view, before) and _removes_only(group, before)):
-                yield from _judge_service(view, holds, before, None, now)
+                yield from _judge_service(view, before, None, now)
 
 
-def _judge_service(
-    view: View, holds: Sequence[TaskHold], before: Service, after: Service | None, now: int
-) -> Iterator[Interruption]:
+def _judge_service(view: View, before: Service, after: Service | None, now: int) -> Iterator[Interruption]:
     is_ended = after is None or bool(after.stopped_at and not before.stopped_at)
     is_replaced = after is not None and _replaces_tasks(before, after)
     if not (is_ended or is_replaced or (after is not None and _has_fewer_replicas(before, after))):
         return
     if after is None or not options(after.spec.labels).interruptible:
-        for work in protection.list_work(view, holds, before, now):
-            if not work.is_presumed:
-                yield Interruption(work, can_wait=not (is_ended or (work.is_upgrade and is_replaced)))
-            elif after is not None and _get_image(after) != _get_image(before):
-                yield Interruption(work, can_wait=False)
+        for work in protection.list_work(view, before, now):
+            yield Interruption(work, can_wait=not (is_ended or (work.is_upgrade and is_replaced)))
     is_gone = after is None or is_replaced or is_ended or not defaults.replicas(after.spec)
     if is_gone and any(task.ready for task in view.tasks.by("service", before.id)):
-        for work in protection.list_dependent_work(view, holds, before, now):
+        for work in protection.list_dependent_work(view, before, now):
             yield Interruption(work, can_wait=not is_ended, needed=before.spec.name or "")
 
 
-def _judge_node(view: View, holds: Sequence[TaskHold], after: Node, now: int) -> Iterator[Interruption]:
+def _judge_node(view: View, after: Node, now: int) -> Iterator[Interruption]:
     before = view.nodes.get(after.id)
     if before is None or before.spec == after.spec:
         return
     services = {task.service_id for task in view.tasks.by("node", after.id) if at_work(task)}
     for service in filter(None, map(view.services.get, sorted(services))):
         if draining(after) or not node_matches(defaults.constraints(service.spec.task_template), after):
-            own = protection.list_work(view, holds, service, now)
-            found = [work for work in own if work.task.node_id == after.id and not work.is_presumed]
-            found += protection.list_dependent_work(view, holds, service, now)
+            own = protection.list_work(view, service, now)
+            found = [work for work in own if work.task.node_id == after.id]
+            found += protection.list_dependent_work(view, service, now)
             yield from (Interruption(work, can_wait=True) for work in found)
 
 
@@ -199,10 +190,6 @@ def _has_fewer_replicas(before: Service, after: Service) -> bool:
     return defaults.is_replicated(before.spec) and defaults.replicas(after.spec) < defaults.replicas(
         before.spec
     )
-
-
-def _get_image(service: Service) -> str | None:
-    return defaults.container(service.spec.task_template).image
 
 
 def _removes_only(group: Group, service: Service) -> bool:

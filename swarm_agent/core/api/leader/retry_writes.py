@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.dry_runs import get_committed
-from swarm_agent.core.api.leader.writes import mark_resumable
+from swarm_agent.core.api.leader.writes import mark_resumable, write_until
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.budget import PassBudget
 from swarm_agent.core.control.controller import Steps
@@ -13,14 +15,22 @@ from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import RetryService
 from swarm_agent.core.objects.stored.records import Service
-from swarm_agent.core.store import Group
+from swarm_agent.core.store import Group, Put
 
 
 async def retry(backend: Leader, command: RetryService) -> Response:
     await backend.read_barrier()
     mark_resumable(backend)
     service = resolve(backend.store, Service, command.service)
-    return json_response({"Retried": await retry_slots(backend, service)})
+    if retried := await retry_slots(backend, service):
+        await write_until(backend, service.id, lambda: _mark_retried(backend, service.id))
+    return json_response({"Retried": retried})
+
+
+def _mark_retried(backend: Leader, service_id: str) -> list[Put]:
+    """Return the write that opens the retry's record."""
+    service = resolve(backend.store, Service, service_id)
+    return [Put(replace(service, retried_at=backend.now()), service.version)]
 
 
 async def retry_slots(backend: Leader, service: Service) -> int:

@@ -143,8 +143,7 @@ async def run(backend: Leader, command: RunJob) -> Response:
         backend.admission.check(backend.store, ServiceTransition(now, changed))
         if not command.force:
             check_overlap(backend.store, now)
-        holds = backend.controllers.extensions.task_holds
-        waits = not command.force and any(protection.list_work(backend.store, holds, now, backend.now()))
+        waits = not command.force and any(protection.list_work(backend.store, now, backend.now()))
         iteration, replaced = changed.job.iteration, "" if waits else _describe_active_run(backend.store, now)
         return [Put(changed, now.version)]
 

@@ -141,6 +141,7 @@ def updated(
         revision_id=revision.id,
         previous_revision_id=now.previous_revision_id if goes_on or earlier else now.revision_id,
         update_status=now.update_status if goes_on and going(now) else None,
+        retried_at=backend.now() if goes_on and not going(now) else now.retried_at,  # it ends the pause
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
         # Another restart policy can make it a server. A deployment sets this again from its files.

@@ -9,6 +9,7 @@ from typing import Any, TypeVar, cast
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.interruptions import InterruptionGuard
 from swarm_agent.core.api.leader.repetition import Result, WriteAttempt
+from swarm_agent.core.control.service_changes import open_changes
 from swarm_agent.core.http.server import Response
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import AlreadyExists, NoLeader, OutOfSequence
@@ -109,8 +110,7 @@ class ActingLeader:
         """Interrupt the work that earlier changes wait for. After an election, it stays protected."""
         backend = self._backend
         with contextlib.suppress(NoLeader):  # the command itself has been carried out
-            holds = backend.controllers.extensions.task_holds
-            while groups := self._interruptions.list_releases(backend.store, holds, backend.now()):
+            while groups := self._interruptions.list_releases(backend.store, backend.now()):
                 if all((await backend.propose(groups, self._by, "")).accepted):
                     return
 
@@ -123,6 +123,7 @@ class ActingLeader:
     async def propose_admitted(self, admitted: tuple[Group, ...], did: str = "") -> ApplyResult:
         for guard in self.admission.guards:
             admitted = guard(self._backend.store, admitted)
+        admitted = open_changes(self._backend.store, admitted, self._backend.now())
         return await self.attempt.propose(admitted, self._by, did)
 
     def apply_policies(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
@@ -132,8 +133,7 @@ class ActingLeader:
 
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         groups = self.apply_policies(groups)
-        holds = self._backend.controllers.extensions.task_holds
-        return self._interruptions.admit(self._backend.store, holds, groups, self._backend.now())
+        return self._interruptions.admit(self._backend.store, groups, self._backend.now())
 
     async def survey(self, specs: Sequence[ServiceSpec]) -> bool:
         """Return whether a survey has waited for the nodes."""

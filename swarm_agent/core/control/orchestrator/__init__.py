@@ -6,6 +6,7 @@ Start with ``service.reconcile_service``, which calls the others in this order:
 - ``slot`` replaces a task that has ended (``restart``), and starts a prepared one (``dependencies``).
 - ``replicated``, ``global_`` and ``jobs`` create and remove slots, according to the service's mode.
 - ``update`` replaces the tasks of older revisions.
+- ``verdict`` decides whether the service's latest change has worked.
 - ``task_reaper`` deletes old tasks and revisions.
 
 Other controllers move tasks (``drain``, ``rebalance``), handle nodes that have shrunk or are gone (``node``),

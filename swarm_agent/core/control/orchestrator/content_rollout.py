@@ -11,9 +11,11 @@ from swarm_agent.core.control.controller import Controller, PerServiceController
 from swarm_agent.core.control.orchestrator.restart import has_worked
 from swarm_agent.core.control.references import KEPT_VERSIONS, owner_of, pinned, references, versions
 from swarm_agent.core.control.revisions import revise, up_to_date
+from swarm_agent.core.control.service_changes import open_change
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.stored.change_records import ChangeKind
 from swarm_agent.core.objects.stored.deployment_records import ContentRef
 from swarm_agent.core.objects.stored.records import Config, Revision, Secret, Service
 from swarm_agent.core.store import Change, Store, View
@@ -112,6 +114,7 @@ def reconcile_tracking(p: Transaction, service_id: str) -> None:
             update_status=None,
             unproven_revisions=_list_unproven(p.view, service, p.now),
         )
+        changed = open_change(service, changed, p.now, ChangeKind.ROTATION)
     p.put(changed)
 
 

@@ -25,6 +25,7 @@ from swarm_agent.core.objects.labels.declarations import Dependency
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.core.objects.stored.change_records import ChangeKind
 from swarm_agent.core.objects.stored.records import Revision, Service, Task
 from swarm_agent.core.store import View
 
@@ -78,8 +79,7 @@ def _unmet(view: View, service: Service, wanted: Dependency, revision_id: str = 
 
 
 def is_updating(service: Service) -> bool:
-    status = service.update_status
-    return status is not None and status.state in ("updating", "rollback_started")
+    return service.update_status is not None and service.update_status.is_going
 
 
 def is_established(view: View, service: Service, revision_id: str) -> bool:
@@ -316,6 +316,12 @@ def describe_failure(view: View, service: Service) -> str:
         if failure and _is_gated(view, service) and not defaults.has_no_replicas(other.spec):
             return f"service {other.spec.name}, which has to complete first, {failure}"
     return ""
+
+
+def awaits_retry(view: View, service: Service) -> bool:
+    """Return whether a service that must complete first was just retried, and may not have its new task yet."""
+    changes = (other.change for other in _resolve_awaited(view, service))
+    return any(one is not None and one.is_pending and one.kind == ChangeKind.RETRY for one in changes)
 
 
 def is_paused_at_gate(view: View, service: Service) -> bool:

@@ -8,18 +8,19 @@ cannot wait. For a task that has started, the first rule decides:
 2. Its service runs once: it is protected until it ends or reaches the job's time limit. A job with a cron
    schedule needs ``interruptible=false`` for that, and a one-off command must have no terminal.
 3. Its node reports that its init container runs: it is protected until that has exited.
-4. A ``TaskHold`` knows of other work, such as an upgrade of data.
+4. It has a new image and data, and is not ready yet (``upgrades``): it is protected until its deadline. That
+   excludes a task that has made its update fail, or that follows a crash which no other upgrade explains.
 
 Protection never delays the reaction to a failure, such as a lost node, a failed check or a time limit.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from typing import NamedTuple
 
-from swarm_agent.core.control.extensions import ProtectedWork, TaskHold
 from swarm_agent.core.control.names import named_service
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import deadlines, dependencies, upgrades
 from swarm_agent.core.control.orchestrator.abandonment import has_started
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.tasks import lost_node
@@ -36,9 +37,15 @@ from swarm_agent.core.store.dependency_index import NEEDS
 POLL = defaults.SECOND
 
 
-def find_work(
-    view: View, holds: Sequence[TaskHold], service: Service, task: Task, now: int
-) -> ProtectedWork | None:
+class ProtectedWork(NamedTuple):
+    """What a task does that must not stop halfway. ``text`` completes a sentence about the task."""
+
+    task: Task
+    text: str
+    is_upgrade: bool = False
+
+
+def find_work(view: View, service: Service, task: Task, now: int) -> ProtectedWork | None:
     """Return the work that stopping this task would interrupt."""
     chosen = options(service.spec.labels)
     if not has_started(task) or chosen.interruptible or task.created_at <= service.interrupted_at:
@@ -50,17 +57,26 @@ def find_work(
         return None if is_overdue else ProtectedWork(task, "has not completed")
     if task.status.cause == Cause.INIT_CONTAINER:
         return ProtectedWork(task, "is running its init container")
-    return next(filter(None, (hold.find_work(view, service, task, now) for hold in holds)), None)
+    if _is_upgrading(view, service, task, now):
+        return ProtectedWork(task, "may still be upgrading its data", is_upgrade=True)
+    return None
 
 
-def list_work(view: View, holds: Sequence[TaskHold], service: Service, now: int) -> Iterator[ProtectedWork]:
+def _is_upgrading(view: View, service: Service, task: Task, now: int) -> bool:
+    status = service.update_status
+    if not upgrades.is_upgrading(task) or (status is not None and status.cause.task_id == task.id):
+        return False
+    if task.failures and upgrades.find_stack_upgrade(view, service, now) < task.created_at:
+        return False
+    return not deadlines.find_deadline(view, service, task, 0, now).is_missed(now)
+
+
+def list_work(view: View, service: Service, now: int) -> Iterator[ProtectedWork]:
     tasks = view.tasks.by("service", service.id)
-    return filter(None, (find_work(view, holds, service, task, now) for task in tasks))
+    return filter(None, (find_work(view, service, task, now) for task in tasks))
 
 
-def list_dependent_work(
-    view: View, holds: Sequence[TaskHold], service: Service, now: int
-) -> Iterator[ProtectedWork]:
+def list_dependent_work(view: View, service: Service, now: int) -> Iterator[ProtectedWork]:
     """Yield the work of the services in the same stack, or in none, that declare a dependency on this one."""
     stack = service.spec.labels.get(STACK_LABEL)
     for other in view.services.by("awaits", NEEDS + (service.spec.name or "").lower()):
@@ -68,27 +84,24 @@ def list_dependent_work(
         if other.spec.labels.get(STACK_LABEL) == stack and any(
             one and one.id == service.id for one in needed
         ):
-            yield from (work for work in list_work(view, holds, other, now) if not work.is_presumed)
+            yield from list_work(view, other, now)
 
 
-def list_awaited(
-    view: View, holds: Sequence[TaskHold], service: Service, now: int
-) -> Iterator[ProtectedWork]:
+def list_awaited(view: View, service: Service, now: int) -> Iterator[ProtectedWork]:
     """Yield the work that keeps a service from its present spec."""
     job, status = service.job, service.update_status
-    for work in list_work(view, holds, service, now):
+    for work in list_work(view, service, now):
         is_current = up_to_date(view, work.task) if job is None else work.task.iteration == job.iteration
-        if not (is_current or work.is_presumed):
+        if not is_current:
             yield work
     if status is not None and dependencies.is_updating(service):
-        found = list_dependent_work(view, holds, service, now)
+        found = list_dependent_work(view, service, now)
         yield from (work for work in found if work.task.created_at < status.started_at)
 
 
 def must_wait(tx: Transaction, service: Service, task: Task, key: Key) -> bool:
     """Return whether a task has to be left to finish. ``key`` is then reconciled again shortly."""
-    work = find_work(tx.view, tx.extensions.task_holds, service, task, tx.now)
-    if work is None or work.is_presumed:
+    if find_work(tx.view, service, task, tx.now) is None:
         return False
     tx.wake_by(key, tx.now + POLL)
     return True
@@ -99,7 +112,7 @@ def is_needed(tx: Transaction, service: Service, key: Key, before: int = 0) -> b
 
     ``before``: count only the tasks that were created before this time.
     """
-    found = list_dependent_work(tx.view, tx.extensions.task_holds, service, tx.now)
+    found = list_dependent_work(tx.view, service, tx.now)
     if not any(not before or work.task.created_at < before for work in found):
         return False
     tx.wake_by(key, tx.now + POLL)

@@ -26,12 +26,13 @@ from swarm_agent.core.control.orchestrator import (
     replicated,
     stopping,
     update,
-    update_trial,
+    verdict,
 )
 from swarm_agent.core.control.orchestrator.slot import is_current, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import PORTION, SlotIndex, survey
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, reap_revisions, reap_slot
 from swarm_agent.core.control.orchestrator.update import going
+from swarm_agent.core.control.service_changes import get_change, open_change
 from swarm_agent.core.control.tasks import aim, at_work, live, make, moved_on, same_for_tasks, shifted
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
@@ -45,6 +46,9 @@ MAX_OPEN = 100  # slots reconciled together with their service; the others are q
 LARGE = 1000  # tasks; a larger service is reconciled less often while it is being updated
 # interval between these reconciliations, nanoseconds per task: they take at most a tenth of the leader's time
 SPACING = 10_000
+SMALL = 100  # tasks; the change of a larger service is judged less often, outside an update
+VERDICT_SPACING = 500_000  # likewise
+VERDICT_DELAY = defaults.SECOND // 4  # after a task's change, so that a single verdict covers many
 
 
 class ServiceController(PerServiceController):
@@ -70,12 +74,10 @@ class ServiceController(PerServiceController):
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
         if service is None or change.new is None:
             return (Key(KeyKind.SERVICE, change.row.service_id),)
-        if defaults.is_job(service.spec):
-            if not change.new.status.state.terminal:
-                return ()  # only the end of a task lets another one start
-        elif not going(service):
-            return ()
         key = Key(KeyKind.SERVICE, service.id)
+        has_ended = change.new.status.state.terminal  # only that lets another task of a job start
+        if not (has_ended if defaults.is_job(service.spec) else going(service)):
+            return (Later(key, self.store.now + VERDICT_DELAY),) if _is_pending(service) else ()
         tasks = self.store.tasks.count("service", service.id)
         return (key if tasks <= LARGE else Later(key, self.store.now + tasks * SPACING, unless_due=True),)
 
@@ -230,8 +232,8 @@ class PreparedTaskController(PerServiceController):
         stack = service.spec.labels.get(STACK_LABEL, "").lower()
         short = name.removeprefix(f"{stack}_") if stack else name
         found = self._dependents.get(name, set()) | self._dependents.get(short, set())
-        updating = (s for s in map(self.store.services.get, sorted(found)) if s is not None and going(s))
-        return [*map(self._anew, sorted(found)), *(Key(KeyKind.SERVICE, s.id) for s in updating)]
+        judged = filter(_is_pending, filter(None, map(self.store.services.get, sorted(found))))
+        return [*map(self._anew, sorted(found)), *(Key(KeyKind.SERVICE, s.id) for s in judged)]
 
     def again(self, subject: Key) -> Iterable[Key]:
         return (self._anew(subject.id),) if subject.kind == KeyKind.SERVICE else ()
@@ -277,23 +279,47 @@ def _asks_anew(change: Change) -> bool:
 
 
 def reconcile_service(tx: Transaction, service_id: str) -> Steps:
-    """Move a service's tasks towards its spec."""
-    service = tx.view.services.get(service_id)
-    if service is None:
+    """Open the record of a service's change if it has none, move its tasks towards its spec, and judge it."""
+    stored = tx.view.services.get(service_id)
+    if stored is None:
         for task in tx.view.tasks.by("service", service_id):
             forget_removed(tx, aim(tx, task, TaskState.REMOVE))
             yield None
-    elif service.stopped_at:
+        return
+    if (service := open_change(stored, stored, tx.now)) is not stored:
+        tx.put(service)
+    if service.stopped_at:
         yield from stopping.reconcile(tx, service)
     elif defaults.is_job(service.spec):
         yield from jobs.reconcile(tx, service)
     else:
         yield from _reconcile_running(tx, service)
+    _judge_change(tx, service_id)
+
+
+def _is_pending(service: Service) -> bool:
+    return service.change is None or service.change.is_pending
+
+
+def _judge_change(tx: Transaction, service_id: str) -> None:
+    """Judge a pending change, unless an update has done so. This reads all tasks, so it is spaced out."""
+    service = tx.view.services.get(service_id)
+    if service is None or service.change is None or going(service):
+        return
+    if get_change(service) is not service.change or not service.change.is_pending:
+        return  # a run that the schedule has just begun gets its record in the next pass
+    tasks = tx.view.tasks.base.count("service", service_id)
+    if tasks > SMALL:
+        if tx.now < (due := tx.memory.verdict_times.get(service_id, 0)):
+            tx.wake_by(Key(KeyKind.SERVICE, service_id), due)
+            return
+        tx.memory.verdict_times[service_id] = tx.now + tasks * VERDICT_SPACING
+    verdict.store(tx, service, verdict.judge(tx.view, service, service.change, tx.now))
 
 
 def _reconcile_running(tx: Transaction, stored: Service) -> Steps:
     """Repair the existing slots, scale, update, and delete old history, in this order."""
-    stored = update_trial.review_trial(tx, update.resume_with_volume(tx, stored))
+    stored = update.resume(tx, stored)
     stored = data_hold.review(tx, stored)
     # While a new revision is held back, the service is reconciled with the revision that still serves.
     service = dependencies.apply_fallback(tx, stored)

@@ -57,7 +57,7 @@ class SlotIndex:
         self.waiting: set[int | str] = set()
         self.changed: set[int | str] = set()  # slots that have changed since they were examined
         self.steps: dict[int | str, Any] = {}  # the progress of an update in open slots
-        self.steps_for: object = None  # the rules under which this is valid
+        self.steps_for = -1  # the start of the update for which this is valid
         self.settled: Any = None  # the progress in settled slots, and the slots that have changed since
         self.moved: set[int | str] = set()
         self.stamp = stamp_of(p, service)

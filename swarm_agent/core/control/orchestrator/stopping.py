@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.task_reaper import reap_slot
-from swarm_agent.core.control.orchestrator.update import going, is_unfinished
 from swarm_agent.core.control.tasks import aim, group_by_slot, live, stopped
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
@@ -29,7 +28,8 @@ def resume(service: Service, now: int) -> Service:
     if job is not None and service.stopped_at:
         job = replace(job, due=now, is_abandoned=False)
     # All slots get the current revision, unless that has found no node.
-    if service.stopped_at and is_unfinished(service) and not dependencies.is_unplaceable(service):
+    is_unfinished = status is not None and (status.is_going or status.is_paused)
+    if service.stopped_at and is_unfinished and not dependencies.is_unplaceable(service):
         status = None
     return replace(service, stopped_at=0, stops_after=(), started_at=now, job=job, update_status=status)
 
@@ -41,7 +41,7 @@ def has_stopped(view: View, service_id: str) -> bool:
 
 def reconcile(p: Transaction, service: Service) -> Steps:
     key = Key(KeyKind.SERVICE, service.id)
-    if going(service):
+    if dependencies.is_updating(service):
         p.put(replace(service, update_status=None))
     if _awaits_dependents(p, service):
         p.wake(key, p.now + POLL)

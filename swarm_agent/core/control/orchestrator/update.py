@@ -1,72 +1,305 @@
-"""Rolling updates and rollbacks: creates tasks of the current revision in slots with an older one, a few at a time, and watches for failures.
+"""Rolling updates and rollbacks. ``advance`` reads in the order of events:
 
-The whole state of an update is in the store: which slots still have an old task, when each new task was created and first ran, how it ended, and the
-service's ``update_status``. So a new leader continues the update. ``slot`` decides when an old task is stopped.
+1. An update begins when a slot has no task of the current revision.
+2. ``verdict`` judges the slots that have a new task.
+3. If the change has failed, the update pauses or rolls back.
+4. Otherwise the next slots get their new tasks. ``slot`` and ``update_takeover`` stop the old ones.
+5. The update completes one monitor period after the last new task has started.
+
+A paused update resumes with the next update, after a successful retry, or when its volume has returned.
+All state is in the store, so a new leader continues the update.
 """
 
 from __future__ import annotations
 
 import heapq
 import itertools
-from collections.abc import Collection, Mapping
+from collections.abc import Iterator, Mapping
 
-import msgspec
+from msgspec.structs import replace
 
-from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.left_data import bookkeeping
-from swarm_agent.core.control.orchestrator import dependencies, global_, protection, upgrades
-from swarm_agent.core.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
+from swarm_agent.core.control.orchestrator import dependencies, protection, upgrades, verdict
+from swarm_agent.core.control.orchestrator.slot import keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.core.control.orchestrator.update_placement import (
-    GRACE,
-    UNPLACED,
-    classify_unplaced,
-    describe_unplaced,
-)
-from swarm_agent.core.control.orchestrator.update_progress import (
-    PAUSED,
-    Rules,
-    Settled,
-    SlotProgress,
-    Touched,
-    ended_by_itself,
-)
+from swarm_agent.core.control.orchestrator.update_placement import GRACE, UNPLACED, classify_unplaced
+from swarm_agent.core.control.orchestrator.update_progress import UpdateProgress, measure_progress
+from swarm_agent.core.control.orchestrator.update_takeover import get_settings
 from swarm_agent.core.control.references import dealt_with, must_be_kept
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.revisions import carry_volumes, previous_of
 from swarm_agent.core.control.rollback_protections import check_kept, keep_protections
+from swarm_agent.core.control.service_changes import open_change
 from swarm_agent.core.control.service_logins import assign_logins
-from swarm_agent.core.control.tasks import live, make
+from swarm_agent.core.control.slot_states import count_failures
+from swarm_agent.core.control.tasks import make
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.causes.codes import Cause, UpdateCause
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import format_update_stop
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.stored.change_records import ChangeKind, ChangeState, ServiceChange
 from swarm_agent.core.objects.stored.records import Revision, Service, Task, UpdateStatus
-from swarm_agent.shared.durations import duration_text
 
-GOING = ("updating", "rollback_started")
-
-
-def is_limited_per_node(service: Service) -> bool:
-    """Return whether a node may have only a certain number of the service's tasks."""
-    placement = service.spec.task_template.placement
-    return bool(placement and placement.max_replicas) or keeps_apart_from_itself(service)
+FailedSlots = Mapping[int | str, verdict.Verdict]
 
 
+def advance(tx: Transaction, service: Service, index: SlotIndex) -> StepsTo[list[int | str]]:
+    """Take the steps that are due, and return the keys of the slots that got a new task."""
+    if service.update_status is not None and service.update_status.is_paused:
+        return []
+    progress = measure_progress(tx, service, index)
+    if not going(service):
+        has_unplaced = any(slot.old and slot.task and not slot.task.node_id for slot in progress.slots)
+        if not (progress.has_slots_left or (has_unplaced and service.update_status is None)):
+            return []
+        service = _begin(tx, service)
+        progress = measure_progress(tx, service, index)
+
+    progress = yield from classify_unplaced(tx, service, index, progress)
+    failed = verdict.find_failed_slots(tx, service, progress)
+    found = verdict.judge_update(tx, service, failed, progress.total)
+    service = verdict.store(tx, service, found)
+    if service.change is not None and service.change.has_failed:
+        _apply_failure_action(tx, service, service.change)
+    elif not found.holds_update:
+        if progress.has_slots_left:
+            return (yield from _replace_next(tx, service, index, progress, failed))
+        _complete(tx, service, progress, failed)
+    return []
+
+
+def await_jobs(tx: Transaction, service: Service) -> None:
+    """Take steps 1 to 3 in place of ``advance``, while the new revision is held back."""
+    if service.update_status is None:
+        service = _begin(tx, service)
+    if going(service):
+        service = verdict.store(tx, service, verdict.judge_held_update(tx.view, service, tx.now))
+        if service.change is not None and service.change.has_failed:
+            _apply_failure_action(tx, service, service.change)
+
+
+def resume(tx: Transaction, service: Service) -> Service:
+    """Continue a paused update whose volume has returned, or whose failed slots work after a retry.
+
+    Resuming stops the next old task, so each repetition of a broken release would otherwise cost a replica.
+    """
+    status = service.update_status
+    if status is not None and status.awaits_volume:
+        if not any(rule.blocks_resumption(tx.view, service) for rule in tx.extensions.update_rules):
+            return _begin(tx, service, back=status.is_rollback)
+        tx.wake(Key(KeyKind.SERVICE, service.id), tx.now + GRACE)
+    elif status is not None and status.is_retried:
+        found = verdict.judge_retry(tx.view, service, tx.now)
+        if found.state == ChangeState.SUCCEEDED:
+            return _begin(tx, service, back=status.is_rollback)
+        service = verdict.store(tx, service, found)
+        if found.has_failed:
+            return _set_status(tx, service, replace(status, is_retried=False))
+    return service
+
+
+def _begin(tx: Transaction, service: Service, *, back: bool = False) -> Service:
+    state, word = ("rollback_started", "rollback") if back else ("updating", "update")
+    status = UpdateStatus(state=state, message=f"{word} in progress", started_at=tx.now)
+    return _set_status(tx, service, status)
+
+
+# --- after a failure ----------------------------------------------------------------------------------------
+def _apply_failure_action(tx: Transaction, service: Service, failure: ServiceChange) -> None:
+    """Roll back if the service asks for that, and it is possible and safe. Otherwise pause."""
+    status, wants_rollback = service.update_status, get_settings(service).failure_action == "rollback"
+    assert status is not None
+    task = tx.view.tasks.get(failure.task_id)
+    rules = tx.extensions.update_rules
+    lacks_volume = task is not None and any(rule.blocks_task(tx.view, service, task) for rule in rules)
+    before = previous_of(tx.view, service)
+    if lacks_volume and not (wants_rollback and dependencies.has_older_task(tx.view, service)):
+        _pause(
+            tx, service, failure, replace(status, awaits_volume=True)
+        )  # the old revision needs the volume too
+    elif not wants_rollback or status.is_rollback or before is None or service.previous_spec is None:
+        _pause(tx, service, failure, status)
+    elif risk := upgrades.describe_rollback_risk(tx.view, service, service.previous_spec):
+        _pause(tx, service, failure, status, f", and is not rolled back, because {risk}")
+    else:
+        try:
+            spec, warnings = _prepare_rollback(tx, service, service.previous_spec, before)
+        except InvalidSpec as err:
+            _pause(tx, service, failure, status, f", and cannot be rolled back: {err}")
+        else:
+            _roll_back(tx, service, failure, spec, before, "".join(f"; warning: {one}" for one in warnings))
+
+
+def _pause(
+    tx: Transaction, service: Service, failure: ServiceChange, status: UpdateStatus, note: str = ""
+) -> None:
+    state, word = ("rollback_paused", "rollback") if status.is_rollback else ("paused", "update")
+    cause = verdict.get_update_cause(failure)
+    message = format_update_stop(f"{word} paused", cause, note)
+    status = replace(status, state=state, message=message, stored_cause=cause)
+    _set_status(tx, _report_action(service, failure, message, note), status)
+
+
+def _prepare_rollback(
+    tx: Transaction, service: Service, previous: ServiceSpec, before: Revision
+) -> tuple[ServiceSpec, list[str]]:
+    """Return the spec to restore, and warnings. Raises InvalidSpec, as when another service has its port."""
+    must_be_kept(tx.view, before)
+    spec, warnings = keep_protections(previous, service.spec)
+    check_kept(spec, warnings)
+    spec = keep_live_count(spec, service.spec, rollback=True)
+    for check in (*tx.extensions.rollback_checks, must_be_free):
+        check(tx.view, replace(service, spec=spec))
+    return spec, warnings
+
+
+def _roll_back(
+    tx: Transaction, service: Service, failure: ServiceChange, spec: ServiceSpec, before: Revision, note: str
+) -> None:
+    """Return to the previous revision, as a change of its own. It cannot be rolled back in turn."""
+    assert service.previous_spec is not None
+    cause = verdict.get_update_cause(failure)
+    spec, before = carry_volumes(tx.view, service, spec, before)
+    if tx.view.revisions.get(before.id) is None:
+        tx.put(before)
+    status = UpdateStatus(
+        state="rollback_started",
+        message=format_update_stop("update rolled back", cause, note),
+        started_at=tx.now,
+        stored_cause=cause,
+        note=note if tx.view.cluster and features.is_upgraded(tx.view.cluster.feature_level) else "",
+    )
+    restored = replace(
+        service,
+        spec=spec,
+        revision_id=before.id,
+        previous_spec=None,
+        previous_revision_id="",
+        tracked=dealt_with(tx.view, service.previous_spec),
+        update_status=status,
+    )
+    restored = bookkeeping.record_undo(service, assign_logins(service, restored), tx.now)
+    tx.put(open_change(_report_action(service, failure, status.message), restored, tx.now, ChangeKind.UNDO))
+    tx.more(Key(KeyKind.SERVICE, service.id))
+
+
+def _report_action(service: Service, failure: ServiceChange, message: str, note: str = "") -> Service:
+    """Give the failed record the update's message. That omits a task's error, so an exit gets the note."""
+    if failure.cause == Cause.TASK_ENDED:
+        message = failure.message + (note and f"; the update is paused{note}")
+    return replace(service, change=replace(failure, message=message))
+
+
+# --- the next slots -----------------------------------------------------------------------------------------
+def _replace_next(
+    tx: Transaction, service: Service, index: SlotIndex, progress: UpdateProgress, failed: FailedSlots
+) -> StepsTo[list[int | str]]:
+    """Create as many new tasks as the parallelism allows. With stop-first, they are only prepared for now."""
+    status, settings, key = service.update_status, get_settings(service), Key(KeyKind.SERVICE, service.id)
+    assert status is not None
+    if protection.is_needed(
+        tx, service, key, before=status.started_at
+    ):  # later work may need the new revision
+        return []
+    ends = _list_end_times(progress, failed)
+    resting = [at + settings.delay for at in ends if at and at + settings.delay > tx.now]
+    resting += progress.list_delay_ends(settings.delay, tx.now)
+    if resting:
+        tx.wake(key, min(resting))
+    room = max(0, settings.parallelism - ends.count(0) - len(resting)) if settings.parallelism else None
+    free = (
+        (slot_key, old)
+        for slot_key, old in _list_in_order(index, progress)
+        if not any(protection.must_wait(tx, service, task, key) for task in old)
+    )
+    starts_first, keys = settings.order == "start-first", []
+    # With start-first, the new task runs next to the old one, which counts if the number per node is limited.
+    counts_old = starts_first and is_limited_per_node(service)
+    for slot_key, old in itertools.islice(free, room):
+        placed = [task for task in old if task.node_id]
+        for task in () if counts_old else placed:
+            tx.discount(task)
+        cause = UNPLACED if old and not placed else "update"
+        make(tx, service, slot_key, ready=not (starts_first and old), cause=cause)
+        tx.updating.pop(service.id, None)
+        keys.append(slot_key)
+        yield None
+    return keys
+
+
+def _list_in_order(index: SlotIndex, progress: UpdateProgress) -> Iterator[tuple[int | str, list[Task]]]:
+    """Yield the slots that need a new task, with their old ones.
+
+    Slots where nothing runs come first. Otherwise, an update or rollback that interrupts another would stop
+    healthy tasks in addition to those already stopped.
+    """
+    left, older = {slot.key: slot.old for slot in progress.slots if slot.needs_task}, progress.older
+    down = {key for key, old in left.items() if not any(t.status.state == TaskState.RUNNING for t in old)}
+    down.update(key for key in index.idle if key in older)
+    every = heapq.merge(sorted(left), (key for key in index.list_older() if key in older))
+    for key in itertools.chain(sorted(down), (key for key in every if key not in down)):
+        yield key, left[key] if key in left else [older[key]]
+
+
+def _list_end_times(progress: UpdateProgress, failed: FailedSlots) -> list[int]:
+    """Return when the update stopped waiting for each of ``progress.slots``; 0 where it still waits."""
+    return [
+        slot.reached_at or (failed[slot.key].stalled_at if slot.key in failed else 0)
+        for slot in progress.slots
+        if slot.is_tried and (slot.reached_at or slot.task is not None)
+    ]
+
+
+# --- the end ------------------------------------------------------------------------------------------------
+def _complete(tx: Transaction, service: Service, progress: UpdateProgress, failed: FailedSlots) -> None:
+    """Complete the update once each slot has failed or only has its new task, and the monitor period is over.
+
+    A slot that has crashed must recover first, so that its next crash still has the failure action.
+    """
+    status, key = service.update_status, Key(KeyKind.SERVICE, service.id)
+    assert status is not None
+    ends = _list_end_times(progress, failed)
+    others = [(slot, slot.task) for slot in progress.slots if slot.task and slot.key not in failed]
+    if 0 in ends or any(slot.old for slot, _ in others):
+        return
+    until = max([0, *ends, *progress.running.values()]) + get_settings(service).monitor
+    if any(slot.is_tried and count_failures(tx.view, task, tx.now) for slot, task in others):
+        until = max(until, tx.now + verdict.POLL)
+    if tx.now < until:
+        tx.wake(key, until)
+        return
+    state, word = ("rollback_completed", "rollback") if status.is_rollback else ("completed", "update")
+    message = f"{word} completed"
+    if get_rollback_reason(status):  # no failed task remains to show the cause
+        message += f"; {status.message}"
+    else:
+        message += status.note
+        status = replace(status, stored_cause=None)
+    _set_status(tx, service, replace(status, state=state, message=message, completed_at=tx.now))
+
+
+def _set_status(tx: Transaction, service: Service, status: UpdateStatus) -> Service:
+    """An update that begins after its change was decided gets a new record."""
+    changed = replace(service, update_status=status)
+    changed = open_change(service, changed, tx.now)
+    tx.put(changed)
+    return changed
+
+
+# --- what others ask ----------------------------------------------------------------------------------------
 def going(service: Service) -> bool:
-    """Whether an update or rollback is in progress."""
-    return service.update_status is not None and service.update_status.state in GOING
+    """Return whether an update or rollback is in progress."""
+    return service.update_status is not None and service.update_status.is_going
 
 
 def is_unfinished(service: Service) -> bool:
-    """Whether an update or rollback is in progress or paused."""
-    return going(service) or (service.update_status is not None and service.update_status.state in PAUSED)
+    """Return whether an update or rollback is in progress or paused."""
+    return going(service) or (service.update_status is not None and service.update_status.is_paused)
 
 
 def get_rollback_reason(status: UpdateStatus) -> str:
@@ -74,336 +307,7 @@ def get_rollback_reason(status: UpdateStatus) -> str:
     return status.cause.detail if status.state in ("rollback_started", "rollback_completed") else ""
 
 
-def advance(p: Transaction, service: Service, seen: SlotIndex) -> StepsTo[list[int | str]]:
-    """Continue the update with as many slots as its policy allows now; returns the keys of the changed slots."""
-    status = service.update_status
-    if status is not None and status.state in PAUSED:
-        return []
-    rules = Rules(service, p.now)
-    open_ = _open_slots(p, service, seen, rules)
-    older: Mapping[int | str, Task] = seen.older
-    if defaults.is_global(service.spec):
-        older = {n: t for n, t in older.items() if _open_to_it(p, service, n)}
-    dirty = {s.number: s.old for s in open_ if s.dirty}
-    if not going(service):
-        resumed = status is None and any(s.old and any(not t.node_id for t in s.kept) for s in open_)
-        if not dirty and not older and not resumed:
-            return []
-        service = _begin(p, service)
-        status = service.update_status
-        rules.since = p.now
-        open_ = _open_slots(p, service, seen, rules)
-    settled = _settled(seen, rules)
-    unplaced = yield from classify_unplaced(p, service, rules, seen, open_, settled)
-    touched = Touched(open_, settled, unplaced, rules, p, service)
-    if touched.patience:
-        p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)
-    total = touched.count + len(dirty) + len(older)
-    if _stopped(p, service, status, rules, touched, total) or _is_held_by_errors(p, service, status, rules):
-        return []
-    if dirty or older:
-        return (yield from _hand_out(p, service, rules, touched, dirty, older, seen))
-    if not any(
-        s.old and s.kept and s.failure(p.now) is None for s in open_ if s.number not in unplaced.failed
-    ):
-        _complete(p, service, status, rules, touched)
-    return []
-
-
-def _begin(p: Transaction, service: Service) -> Service:
-    return _say(p, service, UpdateStatus(state="updating", message="update in progress", started_at=p.now))
-
-
-def resume_with_volume(p: Transaction, service: Service) -> Service:
-    """Continue an update that is paused for a volume, once the volume is available."""
-    status = service.update_status
-    if status is None or not status.awaits_volume:
-        return service
-    if any(rule.blocks_resumption(p.view, service) for rule in p.extensions.update_rules):
-        p.wake(Key(KeyKind.SERVICE, service.id), p.now + GRACE)
-        return service
-    if status.state == "paused":
-        return _begin(p, service)
-    resumed = UpdateStatus(state="rollback_started", message="rollback in progress", started_at=p.now)
-    return _say(p, service, resumed)
-
-
-def await_jobs(p: Transaction, service: Service) -> None:
-    """Run in place of :func:`advance` while the new revision waits for a job: fail the update if the job fails."""
-    if service.update_status is None:
-        service = _begin(p, service)
-    status = service.update_status
-    if status is None or not going(service):
-        return
-    key, rules = Key(KeyKind.SERVICE, service.id), Rules(service, p.now)
-    if p.now < (until := dependencies.get_settle_time(p.view, service, p.now)):
-        p.wake(key, until)
-        return
-    if rules.config.failure_action == "continue":
-        return
-    if failure := dependencies.describe_failure(p.view, service):
-        _fail(p, service, status, rules, UpdateCause(code=Cause.DEPENDENCY, detail=failure))
-    elif rules.deadline and (waits := dependencies.unmet(p.view, service)):
-        if p.now < status.started_at + rules.deadline:
-            p.wake(key, status.started_at + rules.deadline)
-        else:
-            detail = f"it still {waits} after {duration_text(rules.deadline)}"
-            _fail(p, service, status, rules, UpdateCause(code=Cause.DEPENDENCY, detail=detail))
-
-
-def _open_slots(p: Transaction, service: Service, seen: SlotIndex, rules: Rules) -> list[SlotProgress]:
-    """The progress of the open slots that take part in the update. It is cached until the slot changes."""
-    steps = seen.steps
-    if seen.steps_for != rules.given:
-        seen.steps_for = rules.given
-        steps.clear()
-    if len(steps) < len(seen.open):
-        for n, tasks in seen.open.items():
-            if n not in steps:
-                takes_part = _counts(service, tasks, seen, rules.since) and _open_to_it(p, service, n)
-                steps[n] = SlotProgress(n, tasks, seen, rules, p.now) if takes_part else None
-    return [step for step in steps.values() if step is not None]
-
-
-def _settled(seen: SlotIndex, rules: Rules) -> Settled:
-    """The progress of the settled slots that already have their new task."""
-    known: Settled | None = seen.settled
-    moved: Collection[int | str] = seen.moved
-    if known is None or known.rules != rules.given:
-        known = seen.settled = Settled(rules.given)
-        moved = seen.present
-    for slot in moved:
-        known.take(slot, seen.present.get(slot), rules.since)
-    seen.moved.clear()
-    return known
-
-
-def _counts(service: Service, tasks: list[Task], seen: SlotIndex, since: int) -> bool:
-    """Whether a slot takes part in the update: it has a live task, was already updated, or its last task ended with an old revision and must
-    still be replaced."""
-    if any(live(t) for t in tasks):
-        return True
-    last = decisive(service, tasks)
-    if seen.is_current(last):
-        return last.created_at >= since and ended_by_itself(last)
-    return given_up(service, tasks)
-
-
-def _open_to_it(p: Transaction, service: Service, slot_key: int | str) -> bool:
-    """Whether a slot may get a new task: in global modes, its node must be eligible and take new tasks."""
-    if not isinstance(slot_key, str):
-        return True
-    node = p.view.nodes.get(slot_key)
-    return node is not None and global_.gets(service, node) and node.blocking_condition is None
-
-
-def _stopped(
-    p: Transaction, service: Service, status: UpdateStatus | None, rules: Rules, touched: Touched, total: int
-) -> bool:
-    """Pause the update or roll it back if too many slots have failed; returns whether it did."""
-    config = rules.config
-    if config.failure_action == "continue" or status is None or not touched.failed:
-        return False
-    if len(touched.failed) / max(1, total) <= config.max_failure_ratio:
-        return False
-    task = touched.failed[-1]
-    cause = _find_cause(p, service, task, rules)
-    if any(rule.blocks_task(p.view, service, task) for rule in p.extensions.update_rules) and (
-        config.failure_action == "pause" or not dependencies.has_older_task(p.view, service)
-    ):
-        _pause(p, service, msgspec.structs.replace(status, awaits_volume=True), rules, cause)
-    else:
-        _fail(p, service, status, rules, cause)
-    return True
-
-
-def _is_held_by_errors(p: Transaction, service: Service, status: UpdateStatus | None, rules: Rules) -> bool:
-    """Fail an update whose tasks fail their requests, and replace no more tasks while that is suspected."""
-    errors = service.route_errors
-    if errors is None or status is None or rules.back or rules.config.failure_action == "continue":
-        return False
-    if errors.broken_by:
-        return False  # the old tasks are no better, and this update may be the fix
-    if errors.routed_service and rules.config.failure_action == "pause":
-        return False  # no task is left to replace, and the remedy may be a change of another service
-    if detail := route_errors.describe_failure(service):
-        cause = UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail, route=errors.url)
-        _fail(p, service, status, rules, cause)
-        return True
-    until = route_errors.get_decision_time(service) if route_errors.is_fatal(service) else 0
-    if p.now < until:
-        p.wake(Key(KeyKind.SERVICE, service.id), until)
-    return p.now < until
-
-
-def _find_cause(p: Transaction, service: Service, task: Task, rules: Rules) -> UpdateCause:
-    """Return why a task makes its slot count as failed."""
-    if task.status.state.terminal:
-        code, detail = Cause.TASK_ENDED, ""
-    elif task.status.state == TaskState.PENDING:
-        code, detail = Cause.NO_NODE, describe_unplaced(p, service, task)
-    elif task.awaits_port:
-        code, detail = Cause.NOT_LISTENING, f"task {task.id} is still {task.status.message}"
-    elif task.status.cause == Cause.STILL_UNHEALTHY:
-        check = defaults.container(service.spec.task_template).healthcheck
-        text = f"task {task.id} is unhealthy after its start period"
-        if not (check and check.start_period):  # the image's own check may have one
-            advice = " (a slow start needs a longer start_period)" if check and check.test else ""
-            text = f"task {task.id} is still unhealthy{advice}"
-        code, detail = Cause.NO_PROGRESS, ": ".join(filter(None, (text, task.status.err)))
-    else:
-        is_extended = upgrades.is_upgrading(task) and upgrades.DEADLINE_LABEL not in service.spec.labels
-        allowed = duration_text(upgrades.UPGRADE_DEADLINE if is_extended else rules.deadline)
-        code, detail = Cause.NO_PROGRESS, f"task {task.id} made no progress within {allowed}"
-    return UpdateCause(code=code, task_id=task.id, detail=detail)
-
-
-def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: UpdateCause) -> None:
-    """Roll the update back if its failure action asks for that and it is possible; otherwise pause it."""
-    note = ""
-    if rules.config.failure_action == "rollback" and not rules.back:
-        before = previous_of(p.view, service)
-        if before is not None and service.previous_spec is not None:
-            try:
-                must_be_kept(p.view, before)
-                restored, notices = keep_protections(service.previous_spec, service.spec)
-                check_kept(restored, notices)
-                restored = keep_live_count(restored, service.spec, rollback=True)
-                # another service may have taken one of its old ports meanwhile
-                for check in (*p.extensions.rollback_checks, must_be_free):
-                    check(p.view, msgspec.structs.replace(service, spec=restored))
-            except InvalidSpec as err:
-                note = f", and cannot be rolled back: {err}"
-            else:
-                delays = (
-                    one.delay_rollback(p, service, cause.task_id, restored)
-                    for one in p.extensions.update_rules
-                )
-                if until := max(delays, default=0):
-                    p.wake(Key(KeyKind.SERVICE, service.id), until)
-                else:
-                    _roll_back(p, service, (restored, before), cause, notices)
-                return
-    _pause(p, service, status, rules, cause, note)
-
-
-def _pause(
-    p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: UpdateCause, note: str = ""
-) -> None:
-    message = format_update_stop("rollback paused" if rules.back else "update paused", cause, note)
-    state = "rollback_paused" if rules.back else "paused"
-    _say(p, service, msgspec.structs.replace(status, state=state, message=message, stored_cause=cause))
-
-
-def _roll_back(
-    p: Transaction,
-    service: Service,
-    target: tuple[ServiceSpec, Revision],
-    cause: UpdateCause,
-    notices: list[str],
-) -> None:
-    """Roll back to the previous revision. The rollback itself cannot be rolled back."""
-    assert service.previous_spec is not None
-    note = "".join(f"; warning: {one}" for one in notices)
-    spec, before = carry_volumes(p.view, service, *target)
-    if p.view.revisions.get(before.id) is None:
-        p.put(before)
-    restored = msgspec.structs.replace(
-        service,
-        spec=spec,
-        revision_id=before.id,
-        previous_spec=None,
-        previous_revision_id="",
-        tracked=dealt_with(p.view, service.previous_spec),
-        update_status=UpdateStatus(
-            state="rollback_started",
-            message=format_update_stop("update rolled back", cause, note),
-            started_at=p.now,
-            stored_cause=cause,
-            note=note if p.view.cluster and features.is_upgraded(p.view.cluster.feature_level) else "",
-        ),
-    )
-    p.put(bookkeeping.record_undo(service, assign_logins(service, restored), p.now))
-    p.more(Key(KeyKind.SERVICE, service.id))
-
-
-def _hand_out(
-    p: Transaction,
-    service: Service,
-    rules: Rules,
-    touched: Touched,
-    dirty: Mapping[int | str, list[Task]],
-    older: Mapping[int | str, Task],
-    seen: SlotIndex,
-) -> StepsTo[list[int | str]]:
-    """Create the new tasks of the next slots; returns the keys of these slots.
-
-    ``dirty`` and ``older``: the slots that still need a new task, with their old tasks or task. Slots where nothing runs come first. Otherwise,
-    an update or rollback that interrupts another would stop healthy tasks in addition to those already stopped. With stop-first, the new task is
-    only prepared for now; the old one is stopped when it is ready.
-    """
-    config = rules.config
-    key = Key(KeyKind.SERVICE, service.id)
-    if protection.is_needed(p, service, key, before=rules.since):  # later work may need the new revision
-        return []
-    resting = touched.resting(config.delay, p.now)
-    if resting:
-        p.wake(key, min(resting))
-    busy = touched.unreached + len(resting)
-    left = len(dirty) + len(older)
-    room = left if not config.parallelism else min(left, max(0, config.parallelism - busy))
-    down = {n for n, old in dirty.items() if not any(t.status.state == TaskState.RUNNING for t in old)}
-    down.update(n for n in seen.idle if n in older)
-    in_order = heapq.merge(sorted(dirty), (n for n in seen.list_older() if n in older))
-    candidates = itertools.chain(sorted(down), (n for n in in_order if n not in down))
-    free = (
-        n
-        for n in candidates
-        if not any(
-            protection.must_wait(p, service, old, key) for old in (dirty[n] if n in dirty else [older[n]])
-        )
-    )
-    numbers = []
-    first = config.order == "start-first"
-    # with start-first, the new task runs next to the old one, so the old one counts if the number per node is limited
-    strict = first and is_limited_per_node(service)
-    for number in itertools.islice(free, room):
-        leaving = dirty[number] if number in dirty else [older[number]]
-        for old in leaving if not strict else ():
-            if old.node_id:
-                p.discount(old)
-        cause = UNPLACED if leaving and not any(old.node_id for old in leaving) else "update"
-        make(p, service, number, ready=not first or not leaving, cause=cause)
-        p.updating.pop(service.id, None)
-        numbers.append(number)
-        yield None
-    return numbers
-
-
-def _complete(
-    p: Transaction, service: Service, status: UpdateStatus | None, rules: Rules, touched: Touched
-) -> None:
-    if status is None or touched.unreached:
-        return
-    if touched.unsteady:
-        return  # wait until the crash loop ends, or reaches the limit of restarts
-    monitor = rules.config.monitor
-    watched_until = (touched.latest() or p.now - monitor) + monitor
-    if p.now < watched_until:
-        p.wake(Key(KeyKind.SERVICE, service.id), watched_until)
-        return
-    word = "rollback" if rules.back else "update"
-    state = "rollback_completed" if rules.back else "completed"
-    message = f"{word} completed"
-    if get_rollback_reason(status):  # no failed task remains to show the cause
-        message += f"; {status.message}"
-    else:
-        message += status.note
-        status = msgspec.structs.replace(status, stored_cause=None)
-    _say(p, service, msgspec.structs.replace(status, state=state, message=message, completed_at=p.now))
-
-
-def _say(p: Transaction, service: Service, status: UpdateStatus) -> Service:
-    changed = msgspec.structs.replace(service, update_status=status)
-    p.put(changed)
-    return changed
+def is_limited_per_node(service: Service) -> bool:
+    """Return whether a node may have only a certain number of the service's tasks."""
+    placement = service.spec.task_template.placement
+    return bool(placement and placement.max_replicas) or keeps_apart_from_itself(service)

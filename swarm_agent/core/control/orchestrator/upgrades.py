@@ -1,33 +1,60 @@
-"""Gives a new image the time to upgrade its service's data. Pure.
+"""Protects the data of a service that gets a new image. Pure.
 
 Programs such as Nextcloud convert their data before they listen, and their old image cannot open it
-afterwards. So neither a stop nor a rollback should come early.
+afterwards.
 
-1. A task is an *upgrade* if it got ``TASK_LABEL`` when it was created.
-2. While it starts, ``UPGRADE_DEADLINE`` replaces the default deadlines and the default start timeout.
-3. The stack's other tasks may need it, so their default deadlines wait for it.
+1. A task is an *upgrade* if its service has data, and its slot last ran another image. It is *upgrading*
+   until it is ready. ``deadlines`` gives it ``UPGRADE_DEADLINE``, and ``protection`` leaves it to finish.
+2. Once a new image has run on the data, the swarm does not roll back to another by itself, unless the service
+   has the label ``interruptible=true``.
 
-The task's labels record the decision, so a later change of the service does not shorten the time.
+The marks of an upgrade are labels of the task, not of the spec. So nodes of every release apply the longer
+start timeout, and a later change of the service does not shorten it.
 """
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.data_mounts import has_state, list_of_service
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, PREFIX, START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
+from swarm_agent.shared.durations import duration_text
 
 UPGRADE_DEADLINE = 30 * defaults.MINUTE
 DEADLINE_LABEL = f"{PREFIX}update.progress-deadline"
 TASK_LABEL = "swarm-agent-upgrade"  # outside ``PREFIX``, because older releases reject unknown options
+_STARTED = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.FAILED)
 
 
 def has_health_check(spec: ServiceSpec) -> bool:
     """Only nodes know that of an image."""
     check = defaults.container(spec.task_template).healthcheck
     return check is not None and bool(check.test) and "NONE" not in (check.test or ())[:1]
+
+
+def mark_upgrade(tx: Transaction, service: Service, task: Task) -> Task:
+    """Return a new task, with the labels of an upgrade if it is one."""
+    spec, status = service.spec, service.update_status
+    is_rollback = status is not None and status.is_rollback
+    if service.previous_spec is None or is_rollback or task.revision_id != service.revision_id:
+        return task
+    if not _has_data(service):
+        return task
+    ran = (one for one in tx.at(service.id, task.slot_key) if one.status.started_at)
+    last = max(ran, key=lambda one: one.created_at, default=None)
+    if ((last and _find_image(tx.view, last)) or _get_image(service.previous_spec)) == _get_image(spec):
+        return task
+    labels = {**spec.labels, TASK_LABEL: "true"}
+    if START_TIMEOUT not in spec.labels:
+        stated = options(spec.labels).progress_deadline if DEADLINE_LABEL in labels else 0
+        labels[START_TIMEOUT] = duration_text(max(stated, UPGRADE_DEADLINE))
+    return replace(task, service_labels=labels)
 
 
 def is_upgrade(task: Task) -> bool:
@@ -60,3 +87,36 @@ def find_stack_upgrade(view: View, service: Service, now: int) -> int:
         if is_upgrade(task)
     )
     return max(ends, default=0)
+
+
+def describe_rollback_risk(view: View, service: Service, restored: ServiceSpec) -> str:
+    """Return why the swarm must not return a service to the spec ``restored`` by itself; "" if it may."""
+    image = _get_image(service.spec)
+    if options(service.spec.labels).interruptible or image == _get_image(restored) or not _has_data(service):
+        return ""
+    tasks = view.tasks.by("service", service.id)
+    if not any(_may_have_run(task) and _find_image(view, task) == image for task in tasks):
+        return ""
+    return (
+        f"the new image of {service.spec.name} has run on its data, which the old image may not read. Roll "
+        f"back yourself if it can, and permit automatic rollbacks with the label {INTERRUPTIBLE}=true"
+    )
+
+
+def _has_data(service: Service) -> bool:
+    return not defaults.is_job(service.spec) and has_state(list_of_service(service))
+
+
+def _may_have_run(task: Task) -> bool:
+    status = task.status
+    has_exited = status.container is not None and status.container.exit_code != 0
+    return status.state in _STARTED or bool(status.started_at) or has_exited
+
+
+def _get_image(spec: ServiceSpec) -> str | None:
+    return defaults.container(spec.task_template).image
+
+
+def _find_image(view: View, task: Task) -> str | None:
+    revision = view.revisions.get(task.revision_id)
+    return defaults.container(revision.template).image if revision is not None else None

@@ -9,7 +9,8 @@ from swarm_agent.core.objects.base import Part
 
 class ChangeKind(StrEnum):
     CREATE = "create"
-    UPDATE = "update"  # another revision: also a restart, a rotation, or a rollback on request
+    UPDATE = "update"  # another revision: also a restart, or a rollback on request
+    ROTATION = "rotation"  # a new version of a tracked secret or config, which continues the change before
     UNDO = "undo"  # the failure action has rolled back ``previous``
     ADJUST = "adjust"  # the same revision with another spec, such as more replicas or a label
     RETRY = "retry"  # the same spec: a retry, a start, or an update that resumes

@@ -39,7 +39,9 @@ EXEMPT_KINDS: Final[frozenset[type[Record]]] = frozenset((Task, Attachment, Volu
 def _reduce_service(service: Service) -> Service:
     """The autoscaler keeps ``spec_version``, so only a client's change of the replicas counts."""
     spec = replace(service.spec, mode=None)
-    return replace(service, spec=spec, job=None, update_status=None, scaling=None, rebalancing=0, evened=0)
+    return replace(
+        service, spec=spec, job=None, change=None, update_status=None, scaling=None, rebalancing=0, evened=0
+    )
 
 
 def _reduce_volume(volume: ManagedVolume) -> object:

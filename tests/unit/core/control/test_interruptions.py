@@ -141,7 +141,7 @@ def test_stop_ends_an_update_and_the_start_uses_its_revision(cluster):
         (TaskState.RUNNING, 1, 14, {"bad": 2}),  # the rest of the restart delay, and 10 s
         (TaskState.RUNNING, 30, 34, {"bad": 2}),
         (TaskState.FAILED, 1, 4, {"web:1": 1}),
-        (None, 1, 60, {"web:1": 1}),  # its node does not report
+        (None, 1, 64, {"web:1": 1}),  # its node does not report
     ],
 )
 def test_retried_update_resumes_only_once_its_failed_slot_works(

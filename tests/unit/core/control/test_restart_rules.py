@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import recovery, restart, upgrades
-from swarm_agent.core.control.orchestrator.update_budget import get_start_deadline
+from swarm_agent.core.control.orchestrator.deadlines import find_deadline
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ContainerSpec, Healthcheck, RestartPolicy
@@ -202,8 +202,8 @@ def test_other_services_of_a_stack_wait_for_an_upgrade(state, now_s, until_s):
     assert found == [until_s * SECOND, 0, 0]
 
 
-@pytest.mark.parametrize(("label", "deadline"), [("20s", 120 * SECOND), ("0s", None)])
+@pytest.mark.parametrize(("label", "deadline"), [("20s", 120 * SECOND), ("0s", 0)])
 def test_start_deadline_counts_from_the_end_of_the_restart_delay(label, deadline):
     service = make_service({upgrades.DEADLINE_LABEL: label})
     task = make_task(state=TaskState.STARTING, created_at=90 * SECOND, start_after=100 * SECOND)
-    assert get_start_deadline(service, task) == deadline
+    assert find_deadline(DirectLog().store, service, task, 0, 100 * SECOND).at == deadline

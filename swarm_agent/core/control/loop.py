@@ -42,6 +42,7 @@ class ControlLoop:
         self._extensions = extensions
         self.controllers = Controllers(store, new_id, extensions)
         self._wake = asyncio.Event()
+        self._sleeps_until: int | None = None  # a commit may set an earlier timer
         self._unwatch = store.watch(self._on_commit)
         self.passes = 0
         self.rejected = 0
@@ -55,7 +56,7 @@ class ControlLoop:
             self.controllers.changed(changes)
         except Exception as err:  # noqa: BLE001 - a bug here must not reach the store: the entry is already committed
             self._spoilt = err
-        if self._spoilt is not None or self.controllers.next_wake() == 0:
+        if self._spoilt is not None or self.controllers.next_wake() != self._sleeps_until:
             self._wake.set()
 
     async def run(self) -> None:
@@ -75,7 +76,7 @@ class ControlLoop:
 
     async def _sleep(self) -> None:
         self._wake.clear()
-        at = self.controllers.next_wake()
+        at = self._sleeps_until = self.controllers.next_wake()
         if at == 0 or self._spoilt is not None:
             return
         delay = None if at is None else max(0.0, (at - self._clock()) / 1e9)

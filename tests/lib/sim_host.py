@@ -18,7 +18,7 @@ import h11
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from swarm_agent.core.agent.containers.listeners import ContainerActivity, Listener
+from swarm_agent.core.agent.containers.listeners import ContainerActivity, ListeningSocket
 from swarm_agent.core.agent.disk_room import Room
 from swarm_agent.core.agent.tasks.draining import Connections
 from swarm_agent.core.ca import ca
@@ -182,7 +182,7 @@ class SimHost:
     async def read_activity(self, pid):
         now = asyncio.get_running_loop().time()
         listens = any(one.pid == pid and one.listens_at <= now for one in self.engine.running())
-        return ContainerActivity(listeners=(Listener("80", "0.0.0.0"),) if listens else ())
+        return ContainerActivity(listeners=(ListeningSocket("80", "0.0.0.0"),) if listens else ())
 
     async def inspect_path(self, path, create, _memory):
         await asyncio.sleep(self.path_delay_s)

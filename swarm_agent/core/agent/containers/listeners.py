@@ -15,14 +15,14 @@ _PROC = Path("/proc")
 _ACCEPTS = 1 << 16  # the kernel's __SO_ACCEPTCON, among the flags of a Unix socket
 
 
-class Listener(NamedTuple):
+class ListeningSocket(NamedTuple):
     name: str  # a TCP port, or the path of a Unix socket
     address: str = ""  # of a TCP port
 
 
 class ContainerActivity(NamedTuple):
     commands: tuple[tuple[str, ...], ...] = ()
-    listeners: tuple[Listener, ...] = ()
+    listeners: tuple[ListeningSocket, ...] = ()
 
 
 ReadActivity = Callable[[int], Awaitable[ContainerActivity]]
@@ -52,11 +52,11 @@ def _list_open(folder: Path) -> Iterator[str]:
             yield str(link.readlink())
 
 
-def _list_listeners(tables: Path) -> Iterator[tuple[str, Listener]]:
+def _list_listeners(tables: Path) -> Iterator[tuple[str, ListeningSocket]]:
     for inode, bound in read_inodes(tables):
         if bound.protocol == "tcp":
-            yield inode, Listener(str(bound.port), bound.address)
+            yield inode, ListeningSocket(str(bound.port), bound.address)
     for line in os.fsdecode((tables / "unix").read_bytes()).split("\n")[1:]:
         match line.split(maxsplit=7):
             case [_, _, _, flags, _, _, inode, path] if flags == f"{_ACCEPTS:08X}":
-                yield inode, Listener(path)
+                yield inode, ListeningSocket(path)

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from swarm_agent.core.agent.containers.listeners import ContainerActivity, Listener, read_activity
+from swarm_agent.core.agent.containers.listeners import ContainerActivity, ListeningSocket, read_activity
 from swarm_agent.core.agent.tasks import database_start
 from swarm_agent.core.agent.tasks.database_start import DatabaseStart, find_unchecked, is_serving
 from swarm_agent.core.agent.tasks.health_verdict import StartTimeout
@@ -15,8 +15,8 @@ from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
 
 SCRIPT = ("bash", "/usr/local/bin/docker-entrypoint.sh", "server")
 SERVER = ("server",)
-SOCKET = Listener("/run/server.sock")
-X_PLUGIN = (Listener("33060", "::"), Listener("/var/run/mysqld/mysqlx.sock"))
+SOCKET = ListeningSocket("/run/server.sock")
+X_PLUGIN = (ListeningSocket("33060", "::"), ListeningSocket("/var/run/mysqld/mysqlx.sock"))
 
 
 @pytest.mark.parametrize(
@@ -25,13 +25,18 @@ X_PLUGIN = (Listener("33060", "::"), Listener("/var/run/mysqld/mysqlx.sock"))
         ("postgresql", SERVER, (), False),
         ("postgresql", SCRIPT, (SOCKET,), False),
         ("postgresql", ("/bin/sh", "-e", "/entrypoint.sh"), (SOCKET,), False),
-        ("mongodb", SCRIPT, (Listener("27017", "127.0.0.1"), SOCKET), False),
-        ("clickhouse", SCRIPT, (Listener("9000", "::ffff:127.0.0.1"), Listener("8123", "::1")), False),
-        ("influxdb", SCRIPT, (Listener("9999", "::"),), False),
+        ("mongodb", SCRIPT, (ListeningSocket("27017", "127.0.0.1"), SOCKET), False),
+        (
+            "clickhouse",
+            SCRIPT,
+            (ListeningSocket("9000", "::ffff:127.0.0.1"), ListeningSocket("8123", "::1")),
+            False,
+        ),
+        ("influxdb", SCRIPT, (ListeningSocket("9999", "::"),), False),
         ("mysql", SERVER, X_PLUGIN, False),
         ("mysql", SERVER, (*X_PLUGIN, SOCKET), True),
-        ("postgresql", SCRIPT, (Listener("6543", "10.0.1.5"),), True),
-        ("mongodb", SERVER, (Listener("27017", "127.0.0.1"),), True),
+        ("postgresql", SCRIPT, (ListeningSocket("6543", "10.0.1.5"),), True),
+        ("mongodb", SERVER, (ListeningSocket("27017", "127.0.0.1"),), True),
         ("mariadb", ("/usr/bin/dumb-init", "docker-entrypoint.sh"), (SOCKET,), True),
         ("mariadb", ("sh", "-c", "docker-entrypoint.sh mariadbd"), (SOCKET,), True),
         ("mariadb", ("/bin/sh", "/usr/bin/mysqld_safe"), (SOCKET,), True),
@@ -89,7 +94,7 @@ def test_failed_read_is_repeated_and_one_that_hangs_is_not(monkeypatch):
 def test_listeners_are_read_from_the_kernel(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as tcp, socket.socket(socket.AF_UNIX) as unix:
         unix.bind(path := str(tmp_path / "a b"))
-        assert Listener(path) not in asyncio.run(read_activity(os.getpid())).listeners
+        assert ListeningSocket(path) not in asyncio.run(read_activity(os.getpid())).listeners
         unix.listen()
         found = asyncio.run(read_activity(os.getpid())).listeners
-        assert {Listener(path), Listener(str(tcp.getsockname()[1]), "127.0.0.1")} <= set(found)
+        assert {ListeningSocket(path), ListeningSocket(str(tcp.getsockname()[1]), "127.0.0.1")} <= set(found)

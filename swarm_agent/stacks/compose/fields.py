@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
+from swarm_agent.core.objects.command_words import split_command
 from swarm_agent.core.objects.errors import Conflict
 from swarm_agent.shared.durations import parse_duration
 from swarm_agent.shared.sizes import parse_size
@@ -17,13 +18,6 @@ from swarm_agent.stacks.compose.sources import Reading, Remark
 T = TypeVar("T")
 _TRUE = ("y", "yes", "true", "on", "1")
 _FALSE = ("n", "no", "false", "off", "0")
-
-_PART = re.compile(
-    r"""(?P<space>[ \t\r\n]++)|'(?P<literal>[^']*+)'|"(?P<quoted>(?:[^"\\]++|\\.)*+)"|"""
-    r"""(?P<bare>(?:[^ \t\r\n'"\\]++|\\.)++)|(?P<open>.)""",
-    re.DOTALL,
-)
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
 
 class ComposeFields:
@@ -270,24 +264,3 @@ def parse_mode(text: str) -> int:
     if not re.fullmatch(r"(0o)?[0-7]{1,6}", text):
         raise ValueError(f"{text!r} is not a mode: write it in octal digits, like 1777")
     return int(text, 8)
-
-
-def split_command(line: str) -> tuple[str, ...]:
-    """Splits a command into words as Docker's tools do: unlike in a shell, a backslash escapes any character.
-
-    Raises ValueError, without the command, which may hold a password.
-    """
-    words: list[list[str]] = [[]]
-    for part in _PART.finditer(line):
-        match part.lastgroup:
-            case "space":
-                words.append([])
-            case "literal":
-                words[-1].append(part["literal"])
-            case "quoted" | "bare" as kind:
-                words[-1].append(_ESCAPE.sub(r"\1", part[kind]))
-            case _ if part[0] == "\\":
-                raise ValueError("the command ends in a backslash")
-            case _:
-                raise ValueError(f"the closing {part[0]} is missing")
-    return tuple("".join(parts) for parts in words if parts)

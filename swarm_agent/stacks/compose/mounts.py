@@ -7,6 +7,7 @@ import shlex
 import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
+from swarm_agent.core.objects.spec.container_checks import describe_long_path
 from swarm_agent.core.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
 from swarm_agent.core.objects.volumes import TEMPLATED
 from swarm_agent.shared.sizes import parse_size
@@ -60,6 +61,8 @@ def _mount(item: ComposeFields, names: StackNames) -> Mount:
     )
     if kind == "volume" and source:
         out = _named(item, options["volume"], names, out)
+    if why := describe_long_path(out):
+        item.error("", why)
     item.finish()
     return out
 

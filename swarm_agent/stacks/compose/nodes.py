@@ -238,6 +238,16 @@ def charge_tree(budget: ExpansionBudget, node: YamlNode, place: Place) -> None:
         charge_tree(budget, part, place)
 
 
+def refuse_nul(node: YamlNode, path: str = "") -> None:
+    """Raise ComposeError for a NUL, which no path, name or argument can have. A config's content can."""
+    for key, part in (*node.mapping.items(), *enumerate(node.sequence)):
+        inner = f"{path}.{key!s:.100}".removeprefix(".").replace("\0", "\\0")
+        if "\0" in str(key) or (isinstance(part.value, str) and "\0" in part.value and key != "content"):
+            raise ComposeError(part.place, f"{inner} must not contain a NUL character")
+        if isinstance(part.value, dict | list):
+            refuse_nul(part, inner)
+
+
 def _is_too_long(text: str) -> bool:
     return len(text) > MAX_DIGITS and _INTEGER.fullmatch(text) is not None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import posixpath
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -14,7 +14,14 @@ from swarm_agent.stacks.compose.budget import MAX_DEPTH, MAX_INCLUDES, ProjectTo
 from swarm_agent.stacks.compose.env_file import parse_env_file
 from swarm_agent.stacks.compose.interpolation import interpolate
 from swarm_agent.stacks.compose.merging import apply_tags, merge
-from swarm_agent.stacks.compose.nodes import ComposeError, Place, YamlNode, charge_tree, parse_documents
+from swarm_agent.stacks.compose.nodes import (
+    ComposeError,
+    Place,
+    YamlNode,
+    charge_tree,
+    parse_documents,
+    refuse_nul,
+)
 from swarm_agent.stacks.compose.short_forms import Folder, long_resource, long_service, pin_context
 from swarm_agent.stacks.compose.sources import Reading
 
@@ -93,6 +100,7 @@ class _Loader:
                 uses.add_defaulted,
                 uses.add_given,
             )
+            refuse_nul(expanded)
             out.append(self._long(expanded, folder))
         return out
 
@@ -117,12 +125,32 @@ class _Loader:
             form = long_service if section in WORKLOADS else long_resource
             long = {}
             for name, entry in entries.value.items():
-                try:
-                    long[name] = entry if entry.tag == "!reset" else form(entry, folder)
-                except ComposeError as err:
-                    self._reading.error(err.place, f"{section}.{name}", err.message)
+                long[name] = (
+                    entry
+                    if entry.tag == "!reset"
+                    else self._long_entry(form, entry, folder, f"{section}.{name}")
+                )
             out[section] = entries._replace(value=long)
         return document._replace(value=out)
+
+    def _long_entry(
+        self, form: Callable[[YamlNode, Folder], YamlNode], entry: YamlNode, folder: Folder, path: str
+    ) -> YamlNode:
+        """Report and drop a field that is wrong. The entry stays, because others may refer to it."""
+        try:
+            return form(entry, folder)
+        except ComposeError as err:
+            if not entry.mapping:
+                self._reading.error(err.place, path, err.message)
+        fields: dict[str, YamlNode] = {}
+        for key, node in entry.mapping.items():
+            try:
+                fields |= form(entry._replace(value={key: node}), folder).mapping
+            except ComposeError as err:
+                self._reading.error(err.place, f"{path}.{key}", err.message)
+                if key == "build":  # or the service would seem to lack an image
+                    fields.setdefault("image", YamlNode("built", node.place))
+        return entry._replace(value=fields)
 
     # --- extends ---------------------------------------------------------------------------------------------------------
     def _extended(self, document: YamlNode, before: YamlNode, path: str, folder: Folder) -> YamlNode:

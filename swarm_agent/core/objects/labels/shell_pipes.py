@@ -7,9 +7,10 @@ scripts in the command itself, not files.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+
+from swarm_agent.core.objects.command_words import split_command
 
 _SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
 _LOGINS = ("su", "runuser")  # their option -c starts a shell
@@ -73,7 +74,7 @@ def _split(script: str) -> Iterator[tuple[list[str], str]]:
             words = []
         elif token["word"]:
             try:
-                words += shlex.split(token["word"])
+                words += split_command(token["word"], as_shell=True)
             except ValueError:
                 words.append(token["word"])
     yield words, ""

@@ -81,7 +81,7 @@ def parse_group(value: str) -> str:
 
 
 def parse_standbys(value: str) -> int:
-    if not value.isdecimal() or not 1 <= int(value) <= MAX_STANDBYS:
+    if not value.isdecimal() or len(value) > 20 or not 1 <= int(value) <= MAX_STANDBYS:
         raise ValueError(f"{value!r} is not a number from 1 to {MAX_STANDBYS}")
     return int(value)
 

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 from swarm_agent.core.objects.enums import PROPAGATIONS
 from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.labels.host_paths import MAX_LENGTH
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, Ulimit
 
 SMALLEST_MEMORY = 6 << 20  # bytes: the lowest limit or reservation that engines accept
@@ -47,6 +48,8 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
         InvalidSpec: with the path to the field.
     """
     for i, mount in enumerate(spec.mounts or ()):
+        if why := describe_long_path(mount):
+            raise InvalidSpec(why, f"{_PATH}.Mounts[{i}]")
         templated = "{{" in f"{mount.source} {mount.target}"
         if why := _wrong_options(mount) if templated else wrong_mount(mount):
             raise InvalidSpec(why, f"{_PATH}.Mounts[{i}]")
@@ -61,7 +64,7 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
     if spec.dir and not posixpath.isabs(spec.dir):
         raise InvalidSpec(f"the working directory {spec.dir!r} is not an absolute path", f"{_PATH}.Dir")
     if spec.stop_signal and not _is_signal(spec.stop_signal):
-        raise InvalidSpec(f"invalid stop signal: {spec.stop_signal!r}", f"{_PATH}.StopSignal")
+        raise InvalidSpec(f"invalid stop signal: {spec.stop_signal[:40]!r}", f"{_PATH}.StopSignal")
     if not -1000 <= (spec.oom_score_adj or 0) <= 1000:
         raise InvalidSpec(
             f"invalid OOM score {spec.oom_score_adj}: use -1000 to 1000", f"{_PATH}.OomScoreAdj"
@@ -84,6 +87,13 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
                 f"sysctl {name} cannot be set for a container: the kernel has one value for the whole host",
                 f"{_PATH}.Sysctls[{name!r}]",
             )
+
+
+def describe_long_path(mount: Mount) -> str:
+    """Why the kernel would refuse one of its paths; "" if it would not. Comparing such paths is slow."""
+    paths = (mount.source, mount.target, mount.volume_options and mount.volume_options.subpath)
+    length = max(len(path or "") for path in paths)
+    return f"a mount's path may have at most {MAX_LENGTH} characters" if length > MAX_LENGTH else ""
 
 
 def wrong_mount(mount: Mount) -> str:
@@ -147,7 +157,7 @@ def _capabilities(names: Iterable[str] | None, path: str) -> None:
 
 
 def _is_signal(text: str) -> bool:
-    if re.fullmatch(r"-?\d+", text, re.ASCII):
+    if re.fullmatch(r"-?\d{1,20}", text, re.ASCII):
         return int(text) != 0
     return _SIGNAL.fullmatch(text.upper().removeprefix("SIG")) is not None
 

@@ -151,8 +151,10 @@ def check_references(ctr: ContainerSpec) -> None:
 
 def _owner(file: FileTarget, path: str) -> None:
     for word, value in (("UID", file.uid), ("GID", file.gid)):
-        if value and not (value.isascii() and value.isdigit() and int(value) < 1 << 32):
-            raise InvalidSpec(f"{word} {value!r} of a target file is not a number", f"{path}.File.{word}")
+        if value and not (re.fullmatch("[0-9]{1,20}", value) and int(value) < 1 << 32):
+            raise InvalidSpec(
+                f"{word} {value[:40]!r} of a target file is not a number", f"{path}.File.{word}"
+            )
     if file.mode is not None and not 0 <= file.mode <= 0o7777:
         raise InvalidSpec(
             f"mode {file.mode:o} of a target file is not in the range 0 to 7777", f"{path}.File.Mode"

@@ -479,9 +479,10 @@ def network(spec: NetworkCreate) -> None:
             continue  # at most a warning; other keys may be a misspelt `encrypted`
         if key != MTU_OPTION:
             raise Unimplemented(f"network option {key} is not supported by this version of swarm-agent")
-        if not (value.isascii() and value.isdigit() and int(value) in MTUS):
+        if not (re.fullmatch("[0-9]{1,20}", value) and int(value) in MTUS):
             raise InvalidSpec(
-                f"invalid MTU value: {value!r} is not a number from {MTUS[0]} to {MTUS[-1]}", f"Options.{key}"
+                f"invalid MTU value: {value[:40]!r} is not a number from {MTUS[0]} to {MTUS[-1]}",
+                f"Options.{key}",
             )
     if (
         spec.enable_ipv6

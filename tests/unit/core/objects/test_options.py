@@ -81,7 +81,7 @@ def test_what_labels_ask_for(labels: dict[str, str], expected: Options) -> None:
         ({"publish__addresses": "10.0.0.1/24"}, "has host bits set"),
         ({"secret__db": "²"}, "'²' is not track, pin or a version number"),
         ({"pre_start": "[]"}, "the command is empty"),
-        ({"pre_start": "run 'it"}, "No closing quotation"),
+        ({"pre_start": "run 'it"}, "the closing ' is missing"),
         ({"restart__max_delay": "9" * 400 + "h"}, "is longer than 292 years"),
         ({"restart__max_delay": "300000000h"}, "is longer than 292 years"),
         ({"depends_on": ":healthy"}, "names no service"),

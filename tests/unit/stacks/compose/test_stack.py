@@ -297,12 +297,9 @@ def test_all_faults_are_reported_with_their_places() -> None:
         """
     assert faults(text) == [
         (
-            "/app/0.yml:7: services.web: '80:x' is not a valid port: write target, published:target or "
+            "/app/0.yml:7: services.web.ports: '80:x' is not a valid port: write target, published:target or "
             "address:published:target"
         ),
-        "/app/0.yml:10: services.db.networks: network back is not declared in the top-level section networks",
-    ]
-    assert faults(text.replace("80:x", "80:80")) == [
         "/app/0.yml:2: services.web.image: image is missing",
         "/app/0.yml:5: services.web.deploy.replicas: 'many' is not a whole number",
         "/app/0.yml:3: services.web.imagee: there is no such field; did you mean image",

@@ -8,6 +8,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _metadata
 from swarm_agent.core.objects.labels import metadata_services
 from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.test_objects import Modules, play
+from tests.unit.core.api.test_swarmctl_calls import create
 
 INVENTORY = "[managers]\nm1\n[workers]\nworker-1\n"
 OPEN = {"cloud": "Amazon EC2", "is_open": True}
@@ -54,6 +55,37 @@ def test_module_replaces_the_list(tmp_path, capsys):
             results = [await modules.run("swarm_settings", metadata_services=names, **more) for _ in range(2)]
             assert [result["changed"] for result in results] == [True, False]
             assert metadata_services.get_listed(home.backend.store.cluster) == set(names)
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("label", "stored", "version", "warnings"),
+    [
+        ("shop_wbe", "", "0.13.0", None),
+        ("shop_wbe", "shop_web", "0.14.0", None),
+        ("shop_web", "", "0.13.0", 0),
+        ("next,shop_web", "shop_web", "0.14.0", 1),
+        ("next", "", "0.14.0", 1),
+        ("next", "next,shop_web", "0.14.0", 1),
+    ],
+)
+def test_unknown_name_is_refused_if_a_service_loses_its_access(label, stored, version, warnings):
+    arguments = label, stored, {"shop_web", "shop_db"}, version
+    if warnings is None:
+        with pytest.raises(_metadata.Invalid, match="did you mean shop_web"):
+            _metadata.check_names(*arguments)
+    else:
+        assert len(_metadata.check_names(*arguments)) == warnings
+
+
+def test_module_keeps_the_list_after_a_typo(tmp_path, capsys):
+    async def story(home):
+        modules = Modules(home, capsys)
+        await create(home)
+        await modules.run("swarm_settings", metadata_services=["web"])
+        assert (await modules.run("swarm_settings", metadata_services=["wbe"]))["failed"]
+        assert metadata_services.get_listed(home.backend.store.cluster) == {"web"}
 
     play(tmp_path, story)
 

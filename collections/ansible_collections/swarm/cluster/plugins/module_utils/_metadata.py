@@ -7,6 +7,7 @@ The vendor comes from the firmware's tables. Nothing is sent to a metadata servi
 from __future__ import annotations
 
 import contextlib
+import difflib
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -52,3 +53,22 @@ def build_label(services: Iterable[str]) -> str:
         if not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_-]*", name):
             raise Invalid("metadata_services", f"has {name!r}, which is not the full name of a service")
     return ",".join(names)
+
+
+def check_names(label: str, stored: str, services: set[str], version: str) -> list[str]:
+    """Return warnings about the names that no service has. ``version``: of the manager's agent.
+
+    A service may be listed before it is deployed. Such a name is refused only if the list also takes the
+    access from a service, because that is what a misspelt name does.
+    """
+    listed, before = (set(filter(None, text.split(","))) for text in (label, stored))
+    unknown = sorted(listed - services)
+    losing = (services if is_open([version], None) else services & before) - listed
+    if losing and (new := [name for name in unknown if name not in before]):
+        close = difflib.get_close_matches(new[0], losing, n=1)
+        raise Invalid(
+            "metadata_services",
+            f"there is no service {new[0]}{f'; did you mean {close[0]}' if close else ''}. Correct the name, "
+            "or add it in a later run, because this one takes the metadata service from other services",
+        )
+    return [f"metadata_services lists {name}, but there is no such service yet" for name in unknown]

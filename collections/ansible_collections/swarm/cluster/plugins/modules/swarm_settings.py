@@ -484,6 +484,15 @@ def configure_fronts(module, client):
     return response["Changes"]
 
 
+def check_metadata_services(module, client):
+    node = client.get("/nodes/" + client.get("/info")["Swarm"]["NodeID"])
+    stored = client.get("/swarm")["Spec"]["Labels"].get(_metadata.SETTING, "")
+    services = {service["Spec"]["Name"] for service in client.get("/services")}
+    label = _metadata.build_label(module.params["metadata_services"])
+    for warning in _metadata.check_names(label, stored, services, node["Description"].get("AgentVersion", "0.0")):
+        module.warn(warning)
+
+
 def apply(module):
     wanted(module.params)
     client = _client.Client.of(module)
@@ -493,6 +502,8 @@ def apply(module):
     _client.require_manager(client, any_release=stated in ({"encrypt_networks"}, {"metadata_services"}) and not module.params["encrypt_networks"])
     if module.params["resume"]:  # an earlier run has changed the root CA, and this one goes on waiting
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
+    if module.params["metadata_services"]:
+        check_metadata_services(module, client)
     rotated = [option for option in ROTATE if module.params[option]]
     declared = configure_notifications(client, module.params) + declare_policies(module, client)
     declared += configure_acme(client, module.params["acme"]) + configure_fronts(module, client)

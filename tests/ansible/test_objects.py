@@ -266,7 +266,9 @@ def test_look_ups(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
             resolve_image="never",
         )
         assert done["changes"] == ["create network shop_default", "create service shop_web"]
-        (stack,) = (await modules.run("swarm_stack_info"))["stacks"]
+        info = await modules.run("swarm_stack_info")
+        assert info["results"] == [{"Name": "shop", "Services": "1"}]
+        (stack,) = info["stacks"]
         assert (stack["Name"], stack["Drift"]) == ("shop", [])
         names = [n["Name"] for n in (await modules.run("swarm_network_info"))["networks"]]
         assert names == ["ingress", "shop_default"]

@@ -14,7 +14,8 @@ from tests.unit.core.api.test_swarmctl_calls import with_nodes
 SERVICE = {"name": "web", "image": "registry.test/web", "resolve_image": False}
 WEB = {
     "image": "registry.test/web",
-    "environment": {"V": 1.10, "FILE_MODE": 0o640, "WORKERS": 18},
+    "environment": {"V": 1.10, "FILE_MODE": 0o640, "WORKERS": 18, "A": yaml.safe_load("yes")},
+    "labels": {"traefik.enable": False},
     "deploy": {"resources": {"limits": {"cpus": 0.5}}},
 }
 SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443, 8000]}")
@@ -40,7 +41,7 @@ SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443
         (
             "swarm_stack",
             {"name": "shop", "compose": [{"services": {"web": WEB}}], "resolve_image": "never"},
-            ["compose[0].services.web.environment.FILE_MODE", "compose[0].services.web.environment.V"],
+            [f"compose[0].services.web.environment.{name}" for name in ("A", "FILE_MODE", "V")],
         ),
     ],
 )

@@ -118,7 +118,7 @@ def _warn_about_numbers(definition, path):
     for key, value in definition.items() if isinstance(definition, dict) else enumerate(definition):
         inner = ("%s.%s" if isinstance(definition, dict) else "%s[%d]") % (path, key)
         if key in _FREE_TEXT:
-            warn_if_unquoted(value, inner)
+            warn_if_unquoted(value, inner, (float,) if key == "labels" else (bool, float))  # labels are often switches
         elif key == "ports" and isinstance(value, list):
             warn_about_ports(value, inner)
         elif key == "user" and not isinstance(value, dict):

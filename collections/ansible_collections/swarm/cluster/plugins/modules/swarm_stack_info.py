@@ -46,6 +46,13 @@ exists:
   description: Whether any stack was found.
   returned: success
   type: bool
+results:
+  description: The name of each stack and the number of its services, as C(docker_stack_info) returns them.
+  returned: success
+  type: list
+  elements: dict
+  sample: [{"Name": "shop", "Services": "2"}]
+  version_added: 0.14.0
 stacks:
   description: The stacks, ordered by name.
   returned: success
@@ -73,7 +80,8 @@ def main():
         for entry in (entry for stack in found for entry in stack["Drift"]):
             if "Changes" in entry and not module.params["show_values"]:
                 entry["Changes"] = hidden_values.hide_fields(entry["Changes"])
-        return {"changed": False, "exists": bool(found), "stacks": found}
+        results = [{"Name": stack["Name"], "Services": str(len(stack["Services"]))} for stack in found]
+        return {"changed": False, "exists": bool(found), "stacks": found, "results": results}
 
     _outcome.finish(module, "swarm_stack_info", run)
 

@@ -140,7 +140,10 @@ class SiteClient:
 
     def _build_confirmation(self, service: str) -> dict[str, str]:
         value = self.layout.database.confirmation
-        return {LEAVE_DATA: value} if value and is_database(service) else {}
+        labels = {LEAVE_DATA: value} if value else {}
+        if self.layout.database.is_crashing:  # it permits the automatic rollback
+            labels[f"{LABEL}interruptible"] = "true"
+        return labels if is_database(service) else {}
 
     def _build_update_config(self, service: str) -> Json:
         """Return it in Compose's format, which the module has too."""

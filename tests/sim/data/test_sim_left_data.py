@@ -263,7 +263,8 @@ def test_following_the_message_takes_the_data_along(site, old, new, replicas):
 
 @pytest.mark.slow
 def test_confirmation_covers_the_automatic_rollback_and_nothing_later(site):
-    site.create("web:1", UpdateConfig={"FailureAction": "rollback", "Monitor": 10**10})
+    settings = {"FailureAction": "rollback", "Monitor": 10**10}
+    site.create("web:1", UpdateConfig=settings, Labels={"swarm-agent.interruptible": "true"})
     site.change("typo")
     site.change("new", Image="short:1")
     site.change(label="old", seconds=40)

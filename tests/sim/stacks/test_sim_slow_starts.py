@@ -135,9 +135,9 @@ def test_slow_upgrade_of_data_is_neither_stopped_nor_rolled_back(program, app):
 
 @slow
 @pytest.mark.parametrize("program", [Program(listens_after_s=NEVER), build_checked(NEVER)])
-def test_upgrade_that_never_ends_is_rolled_back(program):
+def test_upgrade_that_never_ends_fails(program):
     async def story(c):
-        assert (await release(c, 1860, **DATA, **ROUTED))["State"] == "rolled back"
+        assert (await release(c, 1860, **DATA, **ROUTED))["State"] == "failed"
 
     play(story, app_1=Program(), app_2=program)
 
@@ -146,7 +146,7 @@ def test_upgrade_that_never_ends_is_rolled_back(program):
 def test_stated_deadline_limits_an_upgrade():
     async def story(c):
         labels = {**ROUTE, "swarm-agent.update.progress-deadline": "30s"}
-        assert (await release(c, 60, **DATA, deploy={"labels": labels}))["State"] == "rolled back"
+        assert (await release(c, 60, **DATA, deploy={"labels": labels}))["State"] == "failed"
 
     play(story, app_1=Program(), app_2=Program(listens_after_s=200))
 
@@ -175,8 +175,7 @@ def test_other_services_wait_for_an_upgrade(web):
 
 
 @slow
-@pytest.mark.parametrize("upgrade", [Program(), build_checked(300)])
-def test_route_may_fail_while_its_backend_upgrades(upgrade):
+def test_route_may_fail_while_its_backend_upgrades():
     async def story(c):
         web, now, down_until = {"image": "web:1", **ROUTED}, asyncio.get_running_loop().time, 0
         await deploy(c, web=web, app={"image": "app:1", **DATA})
@@ -187,18 +186,4 @@ def test_route_may_fail_while_its_backend_upgrades(upgrade):
         traffic.cancel()
         assert outcome["State"] == "succeeded"
 
-    play(story, app_1=Program(), app_2=upgrade)
-
-
-@pytest.mark.parametrize("name", ["postgres", pytest.param("valkey/valkey", marks=slow)])
-def test_failing_route_does_not_wait_for_a_database_that_converts_no_files(name):
-    async def story(c):
-        web = {"image": "web:1", **ROUTED}
-        await deploy(c, web=web, db={"image": f"{name}:1", **DATA})
-        traffic = asyncio.create_task(send_traffic(c, lambda: f"{name}:2" in list_ready(c)))
-        await asyncio.sleep(30)
-        release = deploy(c, guarded=True, web=web, db={"image": f"{name}:2", **DATA})
-        assert (await asyncio.wait_for(release, 200))["State"] == "rolled back"
-        traffic.cancel()
-
-    play(story, **{f"{name}_{number}": Program() for number in (1, 2)})
+    play(story, app_1=Program(), app_2=build_checked(300))

@@ -109,8 +109,9 @@ def _has_data(service: Service) -> bool:
 
 def _may_have_run(task: Task) -> bool:
     status = task.status
+    is_released = status.state == TaskState.READY and task.desired_state == TaskState.RUNNING
     has_exited = status.container is not None and status.container.exit_code != 0
-    return status.state in _STARTED or bool(status.started_at) or has_exited
+    return status.state in _STARTED or bool(status.started_at) or is_released or has_exited
 
 
 def _get_image(spec: ServiceSpec) -> str | None:

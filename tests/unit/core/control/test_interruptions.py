@@ -208,7 +208,7 @@ def list_reasons(cluster, service_id):
 
 @pytest.mark.parametrize(("first", "second"), [("alpha", "zeta"), ("zeta", "alpha")])
 def test_waiting_task_shows_the_dependency_that_is_unmet_now(cluster, first, second):
-    services = [deploy(cluster, a_spec(0, name=name)) for name in (first, second)]
+    services = [deploy(cluster, a_spec(1, "missing", name=name)) for name in (first, second)]
     web = deploy(cluster, a_spec(labels={"swarm-agent.depends-on": f"{first}:healthy,{second}:healthy"}))
     for name, service_id in zip((first, second), services, strict=True):
         assert list_reasons(cluster, web) == [f"waits for service {name} to be healthy"]

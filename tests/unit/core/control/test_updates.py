@@ -458,8 +458,8 @@ def test_a_service_waits_for_what_it_depends_on(cluster: ModelCluster) -> None:
     db = cluster.create(
         ServiceSpec(
             name="db",
-            task_template=TaskTemplate(container_spec=ContainerSpec(image="db:1")),
-            mode=ServiceMode(replicated=Replicated(replicas=0)),
+            task_template=TaskTemplate(container_spec=ContainerSpec(image="missing")),
+            mode=ServiceMode(replicated=Replicated(replicas=1)),
         )
     )
     sid = cluster.create(spec("web:1", 2, labels={"swarm-agent.depends-on": "db:healthy"}))

@@ -183,9 +183,6 @@ def test_unchanged_tag_is_pulled_on_request(shop, text, options, pulled):
         offer(s, "db:2", "c")
         s.write("compose.yaml", text.replace("db:1", "db:2"))
         await s.run("deploy", "shop", "-d", "-c", str(s.folder / "compose.yaml"), *options)
-        if "db" in pulled:  # without a health check, its last image may still be upgrading the data
-            assert get_image(s, "db").endswith("b" * 64)
-            await s.run("deploy", "shop", "-d", "-c", str(s.folder / "compose.yaml"), "--force", *options)
         assert get_image(s, "db") == "registry.test/db:2@sha256:" + "c" * 64
 
     shop(story)

@@ -80,15 +80,10 @@ def test_owner_changes_no_service_and_no_task(roles, lists):
     assert roles.finish(owner="other")["undeclared"] == ["service web"]
 
 
-def test_pruning_keeps_volumes_and_what_is_in_use(roles, lists):
+def test_pruning_keeps_volumes(roles, lists):
     roles.declare("secret", name="key", data=PASSWORD)
     mounts = [{"type": "volume", "target": "/data"}, {"type": "volume", "source": "db", "target": "/db"}]
     roles.declare("service", **service("db", mounts=mounts, secrets=[{"secret_name": "key"}]))
-    lists.is_engine_reachable = False
-    result = roles.prune()
-    assert (result["changes"], result["undeclared"]) == ([], ["service db", "secret key"])
-
-    lists.is_engine_reachable = True
     volumes = lists.swarm.cluster["m1"].engine.volumes
     before = set(volumes)
     assert roles.prune()["changes"] == ["remove service db", "remove secret key"]

@@ -35,22 +35,7 @@ def stack(services, **more):
 class Lists:
     def __init__(self, swarm):
         self.swarm, self.store = swarm, swarm.cluster.store
-        self.is_engine_reachable = True
-        self._exchange = swarm.exchange
-
-    def exchange(self, method, url, data, headers):
-        """The simulated API passes no raw streams to engines."""
-        if "/engine/containers?all=1" not in url:
-            return self._exchange(method, url, data, headers)
-        body = [
-            {
-                "Labels": one.labels,
-                "Mounts": [{"Type": "volume", "Name": v, "Destination": "/data"} for v in one.volumes],
-            }
-            for one in self.swarm.cluster["m1"].engine.containers.values()
-        ]
-        status, body = (200, body) if self.is_engine_reachable else (503, {"message": "the node is down"})
-        return SimpleNamespace(status=status, getheader=lambda _name: None), json.dumps(body).encode()
+        self.exchange = swarm.exchange
 
     def run(self, **options):
         return self.swarm.run("swarm_workloads", **{"owner": "inventory", **options})
@@ -104,7 +89,6 @@ def lists(request, swarm, monkeypatch):
     found = Lists(swarm)
     if getattr(request, "param", False):
         found.restrict()
-    monkeypatch.setattr(swarm, "exchange", found.exchange)
     monkeypatch.setattr(_workloads, "time", SimpleNamespace(monotonic=swarm.sim.loop.time))
     return found
 
@@ -315,8 +299,8 @@ def test_secrets_of_backup_targets_and_routes_are_not_pruned(lists):
     result = lists.converge(secrets=[], prune=True)
     assert result["changes"] == ["remove secret unused"]
     assert result["warnings"] == [
-        "secret restic is no longer declared, but stays: the backup target main uses it",
-        "secret tls is no longer declared, but stays: service web uses it",
+        "secret restic is no longer declared, but stays: secret 'restic' is in use by the backup target main",
+        "secret tls is no longer declared, but stays: secret 'tls' is in use by the following service: web",
     ]
 
 
@@ -339,17 +323,10 @@ def test_secret_of_the_last_good_deployment_is_not_pruned(lists):
     assert lists.run(secrets=[], prune=True)["changes"] == ["remove secret key"]
 
 
-def test_service_stays_if_an_anonymous_volume_would_or_might_be_deleted(lists):
-    named = service("named", mounts=[{"type": "volume", "source": "data", "target": "/data"}])
+def test_service_whose_anonymous_volume_is_declared_ephemeral_is_pruned(lists):
     unkept = {"swarm-agent.ephemeral-volumes": "all"}
-    lists.converge(services=[service(mounts=[{"type": "volume", "target": "/data"}], labels=unkept), named])
-    lists.is_engine_reachable = False
-    assert lists.converge(services=[], prune=True)["undeclared"] == ["service named", "service web"]
-    lists.is_engine_reachable = True
-    result = lists.converge(services=[], prune=True)
-    assert result["changes"] == ["remove service named"]
-    assert "its anonymous volume at /data on m1 would be deleted" in result["warnings"][-1]
-    assert lists.converge(services=[{"name": "web", "state": "absent"}])["changes"] == ["remove service web"]
+    lists.converge(services=[service(mounts=[{"type": "volume", "target": "/data"}], labels=unkept)])
+    assert lists.converge(services=[], prune=True)["changes"] == ["remove service web"]
 
 
 @also_with_policy

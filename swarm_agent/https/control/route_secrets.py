@@ -52,7 +52,9 @@ def list_password_errors(view: View, service: Service) -> Iterator[tuple[str, st
 
 
 def uses_secret(view: View, service: Service, owner: Secret | Config) -> bool:
-    return is_password_file(view, service, owner.id)
+    names = list_secrets(service.spec.labels, "certificate").values()
+    found = filter(None, (find_secret(view, service, name, is_certificate=True) for name in names))
+    return any(secret.id == owner.id for secret in found) or is_password_file(view, service, owner.id)
 
 
 def is_password_file(view: View, service: Service, secret_id: str) -> bool:

@@ -328,12 +328,7 @@ class Model:
 
     def predict(self, declared: Services, *, prune: bool) -> Services:
         """Return the services after a deployment. A stack's new password also reaches the undeclared ones."""
-        left = {name: one for name, one in self.live.items() if name not in declared}
-        if prune:
-            is_list = isinstance(self.client, ListedStack | ListedServices)
-            left = {n: one for n, one in left.items() if is_list and self.swarm.has_anonymous_volume(n)}
-            if left:
-                self.exception = "the lists never prune a service with an anonymous volume"
+        left = {name: one for name, one in self.live.items() if name not in declared and not prune}
         password = max(one.password for one in declared.values())
         if self.client.is_stack and password not in ("", self.password):
             left = {name: one._replace(password=one.password and password) for name, one in left.items()}

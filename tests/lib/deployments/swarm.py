@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import json
-import re
 from collections import Counter
 from collections.abc import Coroutine
 from typing import Any, NamedTuple
@@ -174,13 +173,6 @@ class Swarm:
         return self.run(self._exchange(method, target, body or b"", syntax))
 
     async def _exchange(self, method: str, target: str, body: bytes, syntax: str) -> tuple[int, bytes]:
-        if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
-            # The simulated API passes no raw streams to engines.
-            host = next((one for one in self.cluster.hosts.values() if one.node_id == match[1]), None)
-            if host is None:  # its agent is not running
-                return 503, b'{"message": "the node is unavailable"}'
-            response = await host.engine.answer("GET", "/containers/json", {"all": "1"}, None)
-            return response.status, response.body
         process = (await self.cluster.any_leader()).process
         head = h11.Request(
             method=method, target=target, headers=[("Host", "swarm"), ("Swarm-Client", syntax)]
@@ -233,10 +225,6 @@ class Swarm:
         owners = self.inspect_services()[service]["ID"], self.call("GET", "/nodes/w1")["ID"]
         tasks = (one for one in self.call("GET", "/tasks") if (one["ServiceID"], one.get("NodeID")) == owners)
         return any(one["Status"]["State"] not in _ENDED for one in tasks)
-
-    def has_anonymous_volume(self, service: str) -> bool:
-        containers = (one for host in self.cluster.hosts.values() for one in host.engine.containers.values())
-        return any(_read_name(one) == service and any(one.volumes.values()) for one in containers)
 
     def list_paused(self) -> set[str]:
         statuses = {name: one.get("UpdateStatus") or {} for name, one in self.inspect_services().items()}

@@ -18,6 +18,7 @@ from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
 from swarm_agent.core.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels import encryption
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.spec import defaults, driver_options, validate
 from swarm_agent.core.objects.spec.specs import NetworkCreate
 from swarm_agent.core.objects.stored.records import Network
@@ -107,22 +108,28 @@ def removal(view: View, id_: str) -> list[Put | Delete]:
                 raise FailedPrecondition(
                     f"ingress network cannot be removed because service {service.id} depends on it"
                 )
+    if user := _find_user(view, network):
+        name = network.spec.name if get_syntax().reads_codes else network.id
+        raise FailedPrecondition(f"network {name} is in use by {user}").with_cause(Cause.IN_USE)
+    return [Delete("network", network.id, network.version)]
+
+
+def _find_user(view: View, network: Network) -> str:
+    """Docker names a service by its id, and our own clients get its name."""
     for service in view.services.all():
         revision = view.revisions.get(service.revision_id)
         if revision is not None and network.id in revision.networks:
-            user = describe_outsider(view, network.spec.labels, service) or f"service {service.id}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
+            name = service.spec.name if get_syntax().reads_codes else service.id
+            return describe_outsider(view, network.spec.labels, service) or f"service {name}"
     for task in view.tasks.all():
         owner = view.services.get(task.service_id)
         live = not task.status.state.terminal
         if owner is not None and live and any(a.network_id == network.id for a in task.networks):
-            user = describe_outsider(view, network.spec.labels, owner) or f"task {task.id}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
+            return describe_outsider(view, network.spec.labels, owner) or f"task {task.id}"
     for attachment in view.attachments.all():
         if attachment.state != "reclaimable" and any(p.network_id == network.id for p in attachment.networks):
-            user = "a container" if find_policy(view, network.spec.labels) else f"container {attachment.name}"
-            raise FailedPrecondition(f"network {network.id} is in use by {user}").with_cause(Cause.IN_USE)
-    return [Delete("network", network.id, network.version)]
+            return "a container" if find_policy(view, network.spec.labels) else f"container {attachment.name}"
+    return ""
 
 
 def _remove_and_release(view: View, id_: str) -> list[Put | Delete]:

@@ -195,6 +195,9 @@ def find_secret_user(view: View, name: str) -> str:
     needed = (policy.secret, policy.env_secret, load_status(view, policy).secret) if policy else ()
     if name.lower() in {one.lower() for one in needed}:
         return "the backups of the swarm's state"
+    for target, settings in list_targets(view.cluster.spec.labels if view.cluster else None).items():
+        if name.lower() in (settings.get(key, "").strip().lower() for key in ("secret", "env-secret")):
+            return f"the backup target {target}"
     for volume in view.volumes.all():
         backup = managed.find_backup(view, volume.id) if volume.backup_secret == name else None
         if backup and backups.has_other_secret(volume, backup):

@@ -44,7 +44,7 @@ class Leftovers:
         record = _ownership.read_record(self._owner, objects)
         undeclared = self._list_undeclared(objects, record)
         if not self.gaps:
-            self._sweep(release_shared(undeclared, record, self.report), objects, record)
+            self._sweep(release_shared(undeclared, record, self.report), record)
         elif undeclared:
             more = f"; and {len(self.gaps) - _SHOWN_GAPS} more" if len(self.gaps) > _SHOWN_GAPS else ""
             self.report.add_doubtful(undeclared, "; ".join(self.gaps[:_SHOWN_GAPS]) + more)
@@ -61,7 +61,7 @@ class Leftovers:
         }
         return rules.list_undeclared(objects, record.owned, declared, set(record.owned.values()))
 
-    def _sweep(self, undeclared: list[SwarmObject], objects: Objects, record: Record) -> None:
+    def _sweep(self, undeclared: list[SwarmObject], record: Record) -> None:
         pruner, own = Pruner(self._client, self.report, is_check=self._is_check), []
         for one in undeclared:
             playbook = record.owned[one.key].removeprefix(_ownership.SOURCE_PREFIX)
@@ -71,7 +71,7 @@ class Leftovers:
                 self.report.add_undeclared(
                     one, f"another playbook declared it last ({playbook or 'unknown'})"
                 )
-        pruner.sweep(own, objects, lambda _one: self._is_pruned, pruner.find_needing_deployment)
+        pruner.sweep(own, lambda _one: self._is_pruned, pruner.find_needing_deployment)
         if self._is_pruned:
             remaining = fetch_objects(self._client)
             pruner.forget_empty_stacks({one.stack for one in own if one.stack}, remaining)

@@ -93,8 +93,7 @@ class WorkloadDraft:
         declared = {entry.key for entry in self._entries} | self._record.shared.keys()
         found = rules.list_undeclared(self.objects, self._record.owned, declared, list_kinds(self._params))
         services = (one for one in found if one.kind == "service" and is_meant(one))
-        pruned = (one for one in services if is_pruned(one, self._entries, self._params))
-        return [one for one in pruned if not self._pruner.find_data_problem(one)]
+        return [one for one in services if is_pruned(one, self._entries, self._params)]
 
     def list_members(self, entry: Entry) -> set[Key]:
         run = self._runs.get(entry.key)

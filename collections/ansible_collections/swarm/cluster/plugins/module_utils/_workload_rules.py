@@ -3,20 +3,16 @@
 
 1. An owned object is undeclared if the list that had it last is defined and no list has it. One that another
    owner has adopted is left to that owner.
-2. A secret, config or network stays while a service, a route or a backup target uses it.
-3. A service stays while its removal would, or might, delete an anonymous volume.
-4. An undeclared service goes last, when nothing calls it any more, unless it is in a change's way.
-5. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
+2. An undeclared service goes last, when nothing calls it any more, unless it is in a change's way.
+3. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
-    STACK_LABEL,
     Key,
     Objects,
     SwarmObject,
@@ -25,7 +21,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_record imp
 Json = dict[str, Any]
 _REMOVAL_ORDER = ("service", "config", "secret", "network", "login")
 _BUILT_IN_NETWORKS = ("host", "bridge", "none")
-_TARGET_LABEL = re.compile(r"swarm-agent\.backup-target\.(.+)\.[a-z-]*secret")
 # The options of the fields whose names do not suggest them.
 _OPTIONS = {
     "Mode.Replicated": "replicas",
@@ -35,7 +30,6 @@ _OPTIONS = {
     "TaskTemplate.LogDriver": "logging",
     "ContainerSpec.Labels": "container_labels",
 }
-_TASK_LABEL = "com.docker.swarm.task.id"
 
 
 def list_members(stack: Json) -> set[Key]:
@@ -72,62 +66,6 @@ def list_references(service: Json, objects: Objects) -> set[Key]:
             for one in _get_container(service).get(f"{kind}s") or ()
         }
     return found
-
-
-def _list_label_secrets(service: Json) -> set[Key]:
-    """Return the secrets that the labels of routes and backups may refer to."""
-    labels = service.get("Labels") or {}
-    names = {
-        value.strip().removeprefix("secret:").strip()
-        for label, value in labels.items()
-        if label.startswith("swarm-agent.")
-        and (label.endswith("secret") or value.strip().startswith("secret:"))
-    }
-    if stack := labels.get(STACK_LABEL):
-        names |= {f"{stack}_{name}" for name in names}
-    return {("secret", name.lower()) for name in names}
-
-
-def _list_pages(service: Json) -> set[Key]:
-    """Return the configs that the labels of maintenance pages may refer to."""
-    labels = service.get("Labels") or {}
-    names = {
-        value.removeprefix("config:")
-        for label, value in labels.items()
-        if label.startswith("swarm-agent.http.") and label.endswith(".maintenance-page")
-    }
-    if stack := labels.get(STACK_LABEL):
-        names |= {f"{stack}_{name}" for name in names}
-    return {("config", name.lower()) for name in names}
-
-
-def map_users(services: Iterable[Json], swarm_labels: Mapping[str, str], objects: Objects) -> dict[Key, str]:
-    """Return a user of each network, secret and config that has one."""
-    users = {
-        key: f"service {service['Name']}"
-        for service in services
-        for key in list_references(service, objects) | _list_label_secrets(service) | _list_pages(service)
-    }
-    for label, value in swarm_labels.items():
-        if match := _TARGET_LABEL.fullmatch(label):
-            users["secret", value.strip().lower()] = f"the backup target {match[1]}"
-    return users
-
-
-def list_anonymous_volumes(containers: Iterable[Json], service: Json, task_ids: Collection[str]) -> list[str]:
-    """Return the paths at which the tasks' containers have a volume that the service does not name."""
-    named = {one.get("Source") for one in _get_container(service).get("Mounts") or ()}
-    return sorted(
-        {
-            mount["Destination"]
-            for container in containers
-            if (container.get("Labels") or {}).get(_TASK_LABEL) in task_ids
-            for mount in container.get("Mounts") or ()
-            if mount.get("Type") == "volume"
-            and mount.get("Name") not in named
-            and re.fullmatch(r"[0-9a-f]{64}", mount.get("Name") or "")
-        }
-    )
 
 
 def _name_option(path: str) -> str:

@@ -33,8 +33,7 @@ options:
       - Remove the objects. This needs the callback P(swarm.cluster.completeness#callback).
       - A run that may have left out a declaration removes nothing, and names the cause in a warning.
         Examples are tags, a limit, a skipped declaration or include, and any failure.
-      - Volumes are never deleted, so a service with an anonymous one that its node does not keep stays.
-        So does anything that a service, a route or a backup target uses.
+      - Volumes are never deleted, and anything stays that a service, a route or a backup target uses.
     type: bool
     default: false
   run:

@@ -64,6 +64,8 @@ ADMISSION = Admission(
         (Cause.VOLUME, Rule(changes.AcceptedService, volumes.list_change_warnings)),
         (Cause.SECOND_WRITER, Rule(changes.AcceptedService, server_admission.list_warnings)),
         (Cause.STANDBYS, Rule(changes.AcceptedService, standbys.list_service_warnings)),
+        (Cause.STANDBYS, Rule(changes.AcceptedService, standby_needs.list_warnings)),
+        (Cause.VOLUME_LEFT, Rule(changes.AcceptedService, unmounted_volumes.list_update_warnings)),
         (Cause.POLICY, Rule(changes.AcceptedService, releases.list_service_warnings)),
         (Cause.NO_NODE, Rule(changes.AcceptedRollback, update_forecast.list_obstacles)),
         (Cause.VOLUME_LEFT, Rule(changes.AcceptedRemoval, unmounted_volumes.list_removal_warnings)),

@@ -26,7 +26,7 @@ def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
 
 def _describe_undumped(path: str, stack: str, stores: list[Json]) -> dict[str, str]:
     """Return a line for each volume whose method is a dump, but whose services are stopped or down."""
-    dumped = [store for store in stores if store["Method"].startswith("a dump of")]
+    dumped = [store for store in stores if store.get("Dumped")]
     services = call(path, "GET", to_stack_path(stack))["Services"] if dumped else ()
     stopped = {one["Name"] for one in services if one.get("Reason") == "stopped"}
     down = {one["Name"] for one in services if _is_down(one)}

@@ -10,6 +10,7 @@ from swarm_agent.core.objects.errors import AlreadyInUse, Conflict, InvalidSpec
 from swarm_agent.core.objects.labels import handover
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL, MAX_ROUTES
 from swarm_agent.core.objects.ports import PortKey
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import PortConfig, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
@@ -121,9 +122,9 @@ def must_be_free(view: View, service: Service) -> None:
         holder = describe_outsider(view, service.spec.labels, other)
         conflict = Conflict("in_use", "port", str(taken.port[1]), "" if holder else other.spec.name or "")
         holder = holder or f"service '{other.spec.name}' ({other.id})"
-        raise AlreadyInUse(
-            f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id
-        ).with_conflicts(conflict)
+        text = f"port '{taken.port[1]}' is already in use by {holder} as {kind}"
+        advice = "choose another port" * get_syntax().reads_codes  # Docker's clients get its exact words
+        raise AlreadyInUse(text, holder=other.id, advice=advice).with_conflicts(conflict)
 
 
 def check_routes(view: View, service: Service) -> None:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from swarm_agent.core.objects.errors import Conflict, InvalidSpec
 from swarm_agent.core.objects.labels import secret_env
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.remedies import add_advice
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.spec.specs import ContainerSpec, ServiceSpec
@@ -95,7 +96,10 @@ def _must_exist(view: View, kind: str, refs: list[Reference]) -> None:
     if missing:
         word = kind if len(missing) == 1 else f"{kind}s"
         conflicts = (Conflict("missing", kind, name) for name in missing)
-        raise InvalidSpec(f"{word} not found: {', '.join(missing)}").with_conflicts(*conflicts)
+        advice = f"create {'them' if missing[1:] else 'it'} first, or correct the name"
+        raise InvalidSpec(add_advice(f"{word} not found: {', '.join(missing)}", advice)).with_conflicts(
+            *conflicts
+        )
 
 
 def must_be_kept(view: View, revision: Revision) -> None:

@@ -65,6 +65,11 @@ def get_syntax() -> ClientSyntax:
     return reader.syntax if reader else ClientSyntax.UNKNOWN
 
 
+def add_advice(docker_text: str, advice: str) -> str:
+    """Return an error of Docker's with a next step. Docker's own clients get its exact words."""
+    return f"{docker_text}; {advice}" if get_syntax().reads_codes else docker_text
+
+
 class Remedy(msgspec.Struct, frozen=True, rename="pascal", tag_field="Action", omit_defaults=True):
     """Its text is an instruction in lower case, such as "pass --force"."""
 

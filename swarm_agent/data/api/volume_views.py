@@ -678,6 +678,7 @@ def describe_stores(
             "Problem": store.problem,
             "ReadOnly": store.is_read_only,
             "Excluded": store.is_excluded,
+            **({"Dumped": True} if store.is_dumped else {}),
             **_describe_last_backup(view, store, now),
         }
         for store, services in sorted(found.items(), key=lambda item: item[0].name)

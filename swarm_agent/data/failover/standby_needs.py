@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.labels.options import options
@@ -144,6 +145,19 @@ def check_services(view: View, specs: Iterable[ServiceSpec]) -> None:
             )
             + "".join(f"\n  {step}" for step in dict.fromkeys(steps))
         ).with_conflicts(MISSING_HOSTS)
+
+
+def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
+    """Warn a service without a group that gets more standbys than the hosts can provide."""
+    spec, previous = accepted.service.spec, accepted.service.previous_spec
+    policy, known = options(spec.labels).volume, previous and options(previous.labels).volume
+    if GROUP_LABEL in spec.labels or not policy or policy.standbys <= (known.standbys if known else 0):
+        return []
+    cause, steps = _find_lacking_pools(spec, policy.standbys + 1, list(view.nodes.all()))
+    text = (
+        f"service {spec.name} cannot have its standbys yet: {cause}. Make these changes, and run the playbook"
+    )
+    return [f"{text} swarm.cluster.site:" + "".join(f"\n  {step}" for step in steps)] if cause else []
 
 
 def list_gaining(view: View, specs: Iterable[ServiceSpec]) -> list[tuple[ServiceSpec, VolumePolicy]]:

@@ -1,10 +1,12 @@
-"""Names the volumes that no service mounts any more, for a removal and for the doctor. Pure."""
+"""Names the volumes that no service mounts any more, for a change and for the doctor. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarm_agent.core.control.changes import AcceptedRemoval
+from swarm_agent.core.control.changes import AcceptedRemoval, AcceptedService
+from swarm_agent.core.control.left_data import judge
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.objects.wording import join_names
@@ -19,7 +21,18 @@ MAX_IN_FINDING = 5
 def list_removal_warnings(view: View, removal: AcceptedRemoval) -> list[str]:
     """Return one warning about all volumes that a removal leaves. ``view``: the state after it."""
     services = [one for one in removal.services if one.one_off is None]
-    left = unmounted.list_left(removal.before, view, services) if services else {}
+    return _list_warnings(unmounted.list_left(removal.before, view, services) if services else {})
+
+
+def list_update_warnings(view: View, accepted: AcceptedService) -> list[str]:
+    """Return one warning about the volumes whose mounts an update deletes, unless it is held or confirmed."""
+    service = accepted.service
+    confirmed = options(service.spec.labels).leave_data
+    left = {name: on for name, on in unmounted.list_dropped(view, service).items() if name not in confirmed}
+    return _list_warnings(left) if left and not judge.describe_hold(view, service) else []
+
+
+def _list_warnings(left: unmounted.Unmounted) -> list[str]:
     if not left:
         return []
     named = join_names([_describe(name, nodes) for name, nodes in left.items()], MAX_IN_WARNING)

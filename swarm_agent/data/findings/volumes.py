@@ -12,7 +12,9 @@ from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.scheduler.start_order import START_FIRST, choose_order
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import volumes
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.notices import with_code
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
@@ -100,7 +102,8 @@ def list_change_warnings(view: View, accepted: AcceptedService) -> list[str]:
     """Add the kept volumes that two tasks would write at once, unless the previous spec did so too."""
     service, previous = accepted.service, accepted.service.previous_spec
     known = list_overlaps(kept_paths.record(view, replace(service, spec=previous))) if previous else []
-    return list_warnings(view, service) + [text for text in list_overlaps(service) if text not in known]
+    overlaps = with_code(Cause.SECOND_WRITER, (text for text in list_overlaps(service) if text not in known))
+    return with_code(Cause.NO_EFFECT, _list_ignored(view, service)) + _list_of_data(view, service) + overlaps
 
 
 def list_overlaps(service: Service) -> list[str]:
@@ -116,12 +119,16 @@ def list_overlaps(service: Service) -> list[str]:
 
 def list_warnings(view: View, service: Service) -> list[str]:
     """Warnings about volumes and labels, with their remedies, for ``why`` and a deployment."""
-    found = (
-        *find_moves(view, service),
-        *find_ignored_options(view, service),
-        *labels.find_in_service(service),
-    )
-    warnings = [f"{one.what}; {one.do}" for one in found]
+    return _list_ignored(view, service) + _list_of_data(view, service)
+
+
+def _list_ignored(view: View, service: Service) -> list[str]:
+    found = (*find_ignored_options(view, service), *labels.find_in_service(service))
+    return [f"{one.what}; {one.do}" for one in found]
+
+
+def _list_of_data(view: View, service: Service) -> list[str]:
+    warnings = [f"{one.what}; {one.do}" for one in find_moves(view, service)]
     warnings += backup_first.list_warnings(view, service)
     return warnings + backups.list_warnings(view, service) + volume_data.list_warnings(view, service)
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.objects.stored.records import Node, Service, VolumeClaim
@@ -41,6 +43,22 @@ def list_left(before: View, after: View, services: Sequence[Service]) -> Unmount
     return _select_unmounted(after, copies)
 
 
+def list_dropped(view: View, service: Service) -> Unmounted:
+    """Return the volumes that the service's tasks write to, and that no spec has after its update."""
+    copies: set[_Copy] = set()
+    for task in filter(at_work, view.tasks.by("service", service.id)):
+        if task.revision_id != service.revision_id and (mounts := get_mounts(view, task)):
+            kept = get_mounts(view, replace(task, revision_id=service.revision_id))
+            dropped = (name for name, one in mounts.items() if not one.read_only and name not in kept)
+            copies.update((name, task.node_id) for name in dropped)
+    found = _group(view, _select_existing(view, copies))
+    return {
+        name: nodes
+        for name, nodes in found.items()
+        if all(user.service.id == service.id for user in data_map.list_users(view, name))
+    }
+
+
 def _list_used(view: View, service: Service) -> Iterator[_Copy]:
     yield from _list_claimed(view.volume_claims.by("service", service.spec.name))
     for task in view.tasks.by("service", service.id):  # a global service has no claims
@@ -59,12 +77,16 @@ def _select_existing(view: View, copies: set[_Copy]) -> set[_Copy]:
     }
 
 
-def _select_unmounted(view: View, copies: set[_Copy]) -> Unmounted:
+def _group(view: View, copies: set[_Copy]) -> Unmounted:
     holders: defaultdict[str, list[Node]] = defaultdict(list)
     for name, node_id in sorted(copies):
         if node := view.nodes.get(node_id):
             holders[name].append(node)
-    found = {name: nodes for name, nodes in holders.items() if not _is_in_spec(view, name)}
+    return holders
+
+
+def _select_unmounted(view: View, copies: set[_Copy]) -> Unmounted:
+    found = {name: nodes for name, nodes in _group(view, copies).items() if not _is_in_spec(view, name)}
     ids = {node.id for nodes in found.values() for node in nodes}
     for task in (task for node_id in ids for task in view.tasks.by("node", node_id)):
         if at_work(task) and view.services.get(task.service_id):

@@ -254,7 +254,7 @@ def _check_writes(backend: Leader, draft: StackDraft) -> None:
 
 
 def _warn_of_files(store: View, draft: StackDraft, spec: StackSpec) -> Iterator[str]:
-    yield from stack_warnings.list_unmet(draft.view, spec)
+    yield from with_code(Cause.NO_EFFECT, stack_warnings.list_unmet(draft.view, spec))
     yield from stack_warnings.list_traefik_hints(store, spec)
     yield from databases.list_renamed_brokers(spec)
     yield from unsaved_data.list_stack_warnings(draft.view, list_services(draft.view, draft.name))

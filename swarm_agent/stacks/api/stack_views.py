@@ -250,6 +250,7 @@ class DataStoreView(ApiAnswer, frozen=True, kw_only=True):
     problem: str
     excluded: bool
     read_only: bool
+    dumped: Maybe[bool] = UNSET  # its backup is a database's dump
     last_backup: Maybe[BackupResultView] = UNSET  # if it has a ``Method``, or has had backups
 
 

@@ -38,7 +38,7 @@ from swarm_agent.core.objects.labels.options import (
     wants_discovery,
 )
 from swarm_agent.core.objects.notices import Notice, with_code, with_prefix
-from swarm_agent.core.objects.remedies import ClientSyntax, use_syntax
+from swarm_agent.core.objects.remedies import ClientSyntax, add_advice, use_syntax
 from swarm_agent.core.objects.spec import (
     defaults,
     driver_options,
@@ -411,7 +411,8 @@ def _network_id(view: View, attachment: NetworkAttachmentConfig, *, as_docker: b
         if err.http_status != 404:
             raise
         conflict = Conflict("missing", "network", target)
-        raise HttpError(500, f"network {target} not found").with_conflicts(conflict) from err
+        text = add_advice(f"network {target} not found", "create it first, or correct the name")
+        raise HttpError(500, text).with_conflicts(conflict) from err
     if found.spec.ingress:
         raise InvalidSpec(f'Service cannot be explicitly attached to the ingress network "{found.spec.name}"')
     return found.id

@@ -43,6 +43,7 @@ class DataStore(NamedTuple):
     problem: str = ""  # why it has no backup, and the remedy
     is_excluded: bool = False
     is_read_only: bool = False
+    is_dumped: bool = False
 
 
 def uses_backups(view: View) -> bool:
@@ -80,7 +81,7 @@ def _add_method(view: View, store: DataStore, images: Mapping[str, ImageFacts]) 
         method = method if combined.kind == "unsafe" and backup.exclude else combined
     if method.kind != "unsafe":
         excluded = f", without {', '.join(backup.exclude)}" if backup.exclude else ""
-        return store._replace(method=method.text + excluded)
+        return store._replace(method=method.text + excluded, is_dumped=method.kind == "recipe")
     last = volume.results.get("backup") if volume else None
     if image is None and last and not last.error and last.started_at > user.service.updated_at:
         return store._replace(method="as the node has chosen")  # it knows the image, whose name has misled

@@ -35,7 +35,7 @@ class VolumeClient(volumes.VolumeOperations):
         self.module.warn(text)
 
     def describe_absence(self, progress: Json, verb: str) -> str:
-        cause = f"it {progress['WaitsFor']}" if progress["WaitsFor"] else progress["Message"]
+        cause = f"it {progress['WaitsFor']}" if progress.get("WaitsFor") else progress["Message"]
         return f"{progress['Name']} does not run after the {verb}: {cause or progress['State']}"
 
     def apply(

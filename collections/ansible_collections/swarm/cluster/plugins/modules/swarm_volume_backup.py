@@ -11,7 +11,7 @@ short_description: Back up volumes with restic, verify their backups, or change 
 version_added: 0.3.0
 description:
   - Makes a backup now, as the service's C(swarm-agent.volume.backup.*) labels configure it.
-    With the consistency C(stop), the task is stopped meanwhile.
+    With the consistency C(stop), the task is stopped meanwhile, and the module waits until it runs again.
   - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
 extends_documentation_fragment:
   - swarm.cluster.connection

@@ -154,7 +154,7 @@ class VolumeOperations:
             (progress,) = self.client.get("/swarm-agent/progress", {"services": name})
             if is_running(progress):
                 return
-            if elapsed >= SCHEDULE_TIMEOUT_S and progress["Reason"] not in _STARTING:
+            if elapsed >= SCHEDULE_TIMEOUT_S and progress.get("Reason") not in _STARTING:
                 break
             if not count:
                 self.announce(f"waiting for {name} to run")
@@ -174,8 +174,9 @@ def _check_result(finished: FinishedOperation, name: str) -> None:
 
 
 def is_running(progress: Json) -> bool:
-    running = progress["Running"] + progress["Outdated"]
-    return bool(progress["Job"] or progress["State"] == "converged" or running >= progress["Wanted"])
+    """The backup before an upgrade may meet an old agent, whose progress has fewer fields."""
+    running = progress["Running"] + progress.get("Outdated", 0)
+    return bool(progress.get("Job") or progress["State"] == "converged" or running >= progress["Wanted"])
 
 
 def apply_each(

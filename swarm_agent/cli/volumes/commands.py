@@ -147,7 +147,6 @@ def fail_over(path: str, arguments: argparse.Namespace) -> None:
 def prune(path: str, arguments: argparse.Namespace) -> None:
     body = {"Node": arguments.node, "Force": arguments.force}
     names = groups.list_pruned(path, arguments)
-    check_all(path, names, "prune", body)
     for name in names:
         finished = run_operation(
             path, argparse.Namespace(**vars(arguments) | {"volume": name}), "prune", body

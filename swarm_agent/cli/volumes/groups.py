@@ -11,6 +11,7 @@ from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.lookup import fetch_object
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.shared.client.requests import build_path
 
 
 class ListedGroup(NamedTuple):
@@ -28,10 +29,9 @@ def load_group(path: str, name: str) -> ListedGroup:
 
 def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
     """Print the copies that a command deletes, and return their volumes. Raises Failed without consent."""
-    name, (volume, others) = arguments.volume, load_group(path, arguments.volume)
-    node_id = _resolve_node(path, arguments.node) if arguments.node and volume else ""
-    chosen = [volume, *(one for one in others if one["Kept"] and arguments.group)]
-    copies = [copy for one in chosen for copy in _select_copies(one, node_id, force=arguments.force)]
+    name, others = arguments.volume, load_group(path, arguments.volume).others
+    names = [name, *(one["Name"] for one in others if one["Kept"] and arguments.group)]
+    copies = [copy for one in names for copy in _fetch_pruned(path, one, arguments)]
     nodes = set() if arguments.group else {copy["NodeID"] for copy in copies}
     if left := [one["Name"] for one in others if any(copy["NodeID"] in nodes for copy in one["Kept"])]:
         options = f" --node {shlex.quote(arguments.node)}" if arguments.node else ""
@@ -44,7 +44,7 @@ def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
         print(plain(f"to delete: {describe_copy(copy)}"))
     if not arguments.dry_run and any(copy["Reason"] == "diverged" for copy in copies):
         _ask(arguments, "delete these copies, with the writes that only they have?", "nothing was deleted")
-    return [name, *(one["Name"] for one in chosen[1:])]
+    return names
 
 
 def describe_copy(copy: Json) -> str:
@@ -75,10 +75,13 @@ def check_use(path: str, arguments: argparse.Namespace) -> None:
     _ask(arguments, "split the group?", "nothing was changed")
 
 
-def _select_copies(volume: Json, node_id: str, *, force: bool) -> list[Json]:
-    """Return the kept copies that a prune deletes on a node; with "", on all."""
-    here = (one for one in volume.get("Kept", ()) if node_id in ("", one["NodeID"]))
-    return [one for one in here if force or one["Reason"] != "diverged"]
+def _fetch_pruned(path: str, name: str, arguments: argparse.Namespace) -> list[Json]:
+    """Return the kept copies that the leader would delete, or raise its refusal."""
+    body = {"Node": arguments.node, "Force": arguments.force, "DryRun": True}
+    planned = call(path, "POST", build_path("volumes", name, "prune"), body)
+    if "Pruned" not in planned:
+        raise Failed("this needs swarm-agent 0.14: run the playbook swarm.cluster.upgrade")
+    return list(planned["Pruned"])
 
 
 def _resolve_node(path: str, node: str) -> str:

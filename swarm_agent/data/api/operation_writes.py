@@ -27,7 +27,13 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import BackupHealth, ManagedVolume, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import Group, Put, Store
-from swarm_agent.data.api.volume_views import LiveVolumes, StackMovedView, VolumeStartedView, show_backup
+from swarm_agent.data.api.volume_views import (
+    LiveVolumes,
+    StackMovedView,
+    VolumeStartedView,
+    show_backup,
+    show_kept,
+)
 from swarm_agent.data.backups.control import backups, state_backups, verification
 from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.control.credentials import check_secrets
@@ -37,7 +43,7 @@ from swarm_agent.data.engine.planning import ENABLE, OperationPlanner
 from swarm_agent.data.kinds.backup import plan_backup
 from swarm_agent.data.kinds.failover import plan_failover
 from swarm_agent.data.kinds.move import plan_move
-from swarm_agent.data.kinds.prune import plan_prune
+from swarm_agent.data.kinds.prune import list_all_pruned, plan_prune
 from swarm_agent.data.kinds.rekey import plan_rekey
 from swarm_agent.data.kinds.remove import plan_removal
 from swarm_agent.data.kinds.verify import plan_verification
@@ -70,7 +76,10 @@ def show_started(
     operation = changed[0].operation if changed else None
     if command.operation == "verify":
         operation = changed[0].verification
+    is_prune = command.operation == "prune"
+    pruned = list_all_pruned(changed[0], operation) if is_prune and operation else []
     return VolumeStartedView(
+        pruned=[show_kept(store, copy) for copy in pruned] if is_prune else msgspec.UNSET,
         id=operation.id if operation else "",
         changed=bool(changed),
         volumes=[volume.id for volume in changed],

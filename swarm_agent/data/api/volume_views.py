@@ -26,6 +26,7 @@ from swarm_agent.core.objects.stored.volume_records import (
     BackupHealth,
     DumpLoad,
     InstantCopy,
+    KeptCopy,
     ManagedVolume,
     VolumeBackup,
     VolumeOperation,
@@ -276,6 +277,7 @@ class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
     """``ID`` appears in the volume's ``Operation``, then in its ``Results``.
 
     ``Backups``: of volumes that are restored together, the id of each one's backup.
+    ``Pruned``: the copies that a prune deletes.
     """
 
     id: str = msgspec.field(name="ID")
@@ -283,6 +285,7 @@ class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
     volumes: list[str]
     node: str
     backups: Maybe[dict[str, str]] = msgspec.UNSET
+    pruned: Maybe[list[KeptCopyView]] = msgspec.UNSET
 
 
 class UndoneMigrationView(ApiAnswer, frozen=True, kw_only=True):
@@ -490,18 +493,7 @@ def _add_record(
         replicated=volume.replicated,
         on_drain=policy.on_drain if policy else "wait" if data_map.is_pinned(store, volume) else "",
         standbys=tuple(_show_standby(store, volume, standby, now) for standby in volume.standbys),
-        kept=tuple(
-            KeptCopyView(
-                node_id=c.node_id,
-                node=managed.get_hostname(store, c.node_id),
-                name=c.name,
-                reason=c.reason,
-                id=c.id,
-                snapshot_at=time_text(c.snapshot) if c.snapshot else None,
-                kept_at=time_text(c.at) if c.at else None,
-            )
-            for c in volume.copies
-        ),
+        kept=tuple(show_kept(store, copy) for copy in volume.copies),
         backup=_show_backup_policy(store, volume.id),
         last_backup=show_backup(volume.own_backup) if volume.own_backup else None,
         backup_health=show_health(verification.get_health(volume, backup), backup) if backup else None,
@@ -511,6 +503,18 @@ def _add_record(
         results=tuple(
             _show_operation(store, o) for o in sorted(volume.results.values(), key=lambda o: o.finished_at)
         ),
+    )
+
+
+def show_kept(view: View, copy: KeptCopy) -> KeptCopyView:
+    return KeptCopyView(
+        node_id=copy.node_id,
+        node=managed.get_hostname(view, copy.node_id),
+        name=copy.name,
+        reason=copy.reason,
+        id=copy.id,
+        snapshot_at=time_text(copy.snapshot) if copy.snapshot else None,
+        kept_at=time_text(copy.at) if copy.at else None,
     )
 
 

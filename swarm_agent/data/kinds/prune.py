@@ -71,6 +71,12 @@ def list_pruned(volume: ManagedVolume, operation: VolumeOperation) -> list[KeptC
     return [copy for copy in here if operation.forced or is_superseded(copy)]
 
 
+def list_all_pruned(volume: ManagedVolume, operation: VolumeOperation) -> list[KeptCopy]:
+    """Return the copies that an operation which has just begun deletes on all its nodes."""
+    steps = (replace(operation, target=node_id) for node_id in (operation.target, *operation.remaining))
+    return [copy for step in steps for copy in list_pruned(volume, step)]
+
+
 def build_deletion(
     volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep, needed: Iterable[int] = ()
 ) -> VolumeStep:

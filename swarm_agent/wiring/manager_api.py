@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.access.api import commands as access
 from swarm_agent.authorization.authorizer import AUTHORIZER
+from swarm_agent.core.api.drafts import serving
 from swarm_agent.core.api.extensions import ManagerApi
 from swarm_agent.data.api import commands as data
 from swarm_agent.data.backups.api import commands as backups
@@ -27,6 +28,7 @@ MANAGER_API = ManagerApi(
     },
     admission=ADMISSION,
     questions={**stacks.QUESTIONS, **data.QUESTIONS, **diagnostics.QUESTIONS},
+    serve_draft=serving.serve,
     task_warnings=(format_task_warning,),
     authorizer=AUTHORIZER,
 )

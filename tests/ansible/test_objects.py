@@ -117,10 +117,7 @@ def test_check_mode_refuses_what_a_run_refuses(
         told = await modules.run(module, check=True, **options)
         done = await modules.run(module, **options)
         assert said in done["msg"]
-        if "in use by" in said:  # a task before this one may remove what uses it
-            assert (told["changed"], said in str(told["warnings"])) == (True, True)
-        else:
-            assert told == done
+        assert told == done
 
     play(tmp_path, story)
 

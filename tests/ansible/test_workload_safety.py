@@ -184,16 +184,16 @@ def test_lists_start_again_if_their_draft_cannot_be_committed(lists, monkeypatch
 
 def test_changes_are_awaited_although_their_commit_is_late(lists, monkeypatch):
     def declare(image):
-        return {"services": [service(image=image)], "stacks": [stack({"web": {"image": image}})]}
+        labels = {"swarm-agent.update.progress-deadline": "30s"}
+        web = {"image": image, "deploy": {"labels": labels}}
+        services = [service(image=image, labels=labels), service(image.replace(":", ""), labels=labels)]
+        return {"services": services, "stacks": [stack({"web": web})], "prune": True}
 
     lists.converge(**declare("web:1"))
     disturb_commits(lists, monkeypatch, lambda _path, _number: lists.swarm.sleep(60))
     assert lists.run(**declare("web:2")).get("msg") is None
-    assert [
-        one["Spec"]["ContainerSpec"]["Image"]
-        for one in lists.call("GET", "/tasks")
-        if one["Status"]["State"] == "running"
-    ] == ["web:2"] * 2
+    running = [one for one in lists.call("GET", "/tasks") if one["Status"]["State"] == "running"]
+    assert sum(one["Spec"]["ContainerSpec"]["Image"] == "web:2" for one in running) == 2
     errors = lists.run(**declare("crashes:1"))["msg"]
     assert ("service web: " in errors, "stack shop: " in errors) == (True, True)
 

@@ -13,6 +13,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response
 from swarm_agent.core.objects.commands import AnyCommand
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity
 from swarm_agent.core.objects.stored.records import Task
+from swarm_agent.core.rpc.messages import Order
 from swarm_agent.core.store import Store, View
 
 if TYPE_CHECKING:
@@ -60,6 +61,9 @@ class ManagerApi:
 
     questions: QuestionHandlers
     """Commands that only read. Every role may send them, and they run on the caller's scoped view."""
+
+    serve_draft: Callable[[Backend, Order, Identity | None], Awaitable[Response]]
+    """Carries out a ``DraftCommand``. It is listed here because it needs the whole router."""
 
     task_warnings: tuple[Callable[[View, Task], str], ...]
     """``docker service ps`` shows the first text that is not empty as the error of a running task."""

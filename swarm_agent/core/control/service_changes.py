@@ -61,6 +61,15 @@ def open_changes(view: View, groups: tuple[Group, ...], now: int) -> tuple[Group
     return tuple(replace(group, writes=tuple(map(amend, group.writes))) for group in groups)
 
 
+def date_from_commit(stored: Service | None, drafted: Service, now: int) -> Service:
+    """Return a drafted service whose new record begins at ``now``, so that its deadlines do too."""
+    last, change = stored.change if stored is not None else None, drafted.change
+    if change is None or (last is not None and last.number == change.number):
+        return drafted
+    since = change.since if last is not None and last.since == change.since else now
+    return replace(drafted, change=replace(change, opened_at=now, since=since))
+
+
 def _get_subject(service: Service) -> tuple[str, int, int]:
     iteration = service.job.iteration if service.job is not None else 0
     return service.revision_id, iteration, max(service.retried_at, service.started_at, service.stopped_at)

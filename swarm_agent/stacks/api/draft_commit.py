@@ -7,7 +7,7 @@ The draft's handlers have judged each change alone, and the swarm has gone on si
 2. Keeps each deferrable service, unless a change needs its data, or passes rule 3 only without it.
 3. Checks each changed service and each removal again, against the present state with all other changes.
 4. Refuses a new service that would start without the data of a removed or dropped one, or write beside one.
-5. Lets each service wait for the removed ones whose data it takes.
+5. Lets each service wait for the removed ones whose data it takes. Its deadlines begin at the commit.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from swarm_agent.core.api.drafts.registry import Drafts
 from swarm_agent.core.api.leader import network_writes, secret_writes, service_rows
 from swarm_agent.core.api.leader.writes import ActingLeader, set_result
 from swarm_agent.core.control.changes import AcceptedRemoval
+from swarm_agent.core.control.service_changes import date_from_commit
 from swarm_agent.core.http.server import HttpError, Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CommitDraft
@@ -188,13 +189,12 @@ def _build_group(backend: Leader, writes: Writes, dropped: Sequence[str], paths:
     staying = list(filter(None, map(view.services.get, dropped)))
     replacements.check_new(store, view, [new for old, new in changed if old is None], removed, staying, paths)
     _check_again(backend, writes)
-    amended = {new.id: service_rows.amend(backend, store, new, removed) for _, new in changed}
-    return Group(
-        DRAFT_KEY,
-        tuple(
-            Put(amended[one.record.id], one.expect)
-            if isinstance(one, Put) and one.record.id in amended
-            else one
-            for one in writes
-        ),
-    )
+    services = {one.id: one for one in _list_put(writes, Service)}
+    services |= {new.id: service_rows.amend(backend, store, new, removed) for _, new in changed}
+
+    def complete(write: Put | Delete) -> Put | Delete:
+        if not (isinstance(write, Put) and (service := services.get(write.record.id))):
+            return write
+        return Put(date_from_commit(store.services.get(service.id), service, backend.now()), write.expect)
+
+    return Group(DRAFT_KEY, tuple(map(complete, writes)))

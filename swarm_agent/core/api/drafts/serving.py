@@ -89,7 +89,8 @@ async def serve(backend: Backend, order: Order, identity: Identity | None) -> Re
 
 
 async def _pass_on(draft: Backend, command: RequestInDraft, order: Order) -> Response:
-    headers = [(name, value.encode("latin-1")) for name, value in (("Host", "draft"), *command.headers)]
+    fields = (("Host", "draft"), *command.headers)
+    headers = [(name.encode(), value.encode("latin-1")) for name, value in fields]
     head = h11.Request(method=command.method, target=command.target, headers=headers)
     try:
         request = Request(head, None, command.body)

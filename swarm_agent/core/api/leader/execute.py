@@ -8,7 +8,6 @@ from collections.abc import Awaitable
 from typing import cast
 
 from swarm_agent.core.api.backend import Backend, Leader, Reader, get_unscoped
-from swarm_agent.core.api.drafts import serving
 from swarm_agent.core.api.extensions import CommandHandlers
 from swarm_agent.core.api.full_disk import check_space
 from swarm_agent.core.api.leader import (
@@ -97,7 +96,7 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
     if order.credential is not None:
         identity = added.require_authorizer().authenticate(backend.store, order.credential, backend.now())
     if isinstance(order.command, commands.DraftCommand):
-        return await serving.serve(backend, order, identity)
+        return await added.serve_draft(backend, order, identity)
     attempt = WriteAttempt(backend, None if isinstance(order.command, commands.DryRun) else order.key)
     return await attempt.run(lambda: _run_as(backend, order, identity, attempt))
 

@@ -80,7 +80,8 @@ def _is_current(service: Service, change: ServiceChange) -> bool:
     if (change.revision_id, change.iteration, change.asked_at) != _get_subject(service):
         return False
     status = service.update_status
-    return change.is_pending or status is None or not (status.is_going or status.is_retried)
+    is_updating = status is not None and (status.is_going or status.is_retried) and not service.stopped_at
+    return change.is_pending or not is_updating
 
 
 def _continues(last: ServiceChange, change: ServiceChange, service: Service) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import UNDECODABLE
@@ -24,6 +25,7 @@ from swarm_agent.core.objects.stored.records import (
     GroupPart,
     Node,
     Secret,
+    Service,
     Stack,
     Task,
 )
@@ -82,7 +84,8 @@ class SnapshotView:
         """A number for each batch of rows. Their sum is the same for equal states, whatever the order of their rows."""
         encode = msgspec.msgpack.Encoder(order="deterministic").encode  # a restore can reorder a map
         for rows in self._rows():
-            yield sum(int.from_bytes(blake2b(encode(row), digest_size=8).digest(), "big") for row in rows)
+            encoded = (encode(_omit_changes(row)) for row in rows)
+            yield sum(int.from_bytes(blake2b(one, digest_size=8).digest(), "big") for one in encoded)
 
     def _rows(self) -> Iterator[Sequence[AnyRecord]]:
         """The rows in batches, each small enough for one frame."""
@@ -96,6 +99,11 @@ class SnapshotView:
         yield MARK + bytes([FORMAT]) + _frame(encode(self._head))
         for rows in self._rows():
             yield _frame(encode(rows))
+
+
+def _omit_changes(row: AnyRecord) -> AnyRecord:
+    """Leave out what a manager lacks if it ran 0.13 when a row was last written. Readers do without it."""
+    return replace(row, change=None) if type(row) is Service else row
 
 
 def _frame(payload: bytes) -> bytes:

@@ -173,7 +173,7 @@ def judge_update(
     settings, errors, status = get_settings(service), service.route_errors, service.update_status
     if settings.failure_action == "continue":
         return Verdict()
-    if len(failed) > settings.max_failure_ratio * total:
+    if _exceeds(len(failed), total, settings.max_failure_ratio):
         last = failed[max(failed)]
         if last.task is not None and last.reason == StateReason.NO_NODE:
             return last._replace(message=describe_unplaced(tx, service, last.task))
@@ -280,7 +280,7 @@ class _SlotJudge:
     def _sum_up(self, verdicts: list[Verdict], total: int) -> Verdict:
         failed = [one for one in verdicts if one.has_failed]
         ratio = 0 if self._runs_once else get_settings(self._service).max_failure_ratio
-        if failed and (len(failed) > ratio * total or len(failed) == len(verdicts)):
+        if _exceeds(len(failed), total, ratio) or 0 < len(failed) == len(verdicts):
             return failed[0]
         if pending := [one for one in verdicts if one.state == ChangeState.PENDING]:
             until = min(filter(None, (one.until for one in pending)), default=0)
@@ -377,6 +377,10 @@ class _SlotJudge:
 # --- failures -----------------------------------------------------------------------------------------------
 def _fail(reason: StateReason, message: str, task: Task | None = None, cause: str = "") -> Verdict:
     return Verdict(ChangeState.FAILED, reason, task, message, cause or _CAUSES.get(reason, Cause.NO_PROGRESS))
+
+
+def _exceeds(failed: int, total: int, ratio: float) -> bool:
+    return failed / max(1, total) > ratio
 
 
 def _judge_requests(view: View, service: Service, now: int) -> Verdict | None:

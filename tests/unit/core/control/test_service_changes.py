@@ -111,6 +111,16 @@ def test_run_succeeds_when_it_has_completed(cluster):
     assert read(cluster, job) == (2, "run", "succeeded", "completed")
 
 
+def test_stop_during_a_retry_is_decided(cluster):
+    web = deploy(cluster, a_spec())
+    cluster.update(web, a_spec(1, "bad"))
+    cluster.advance(1)
+    status = replace(get_status(cluster, web), is_retried=True)
+    cluster.write(replace(cluster.service(web), update_status=status, stopped_at=cluster.now))
+    cluster.advance(2)
+    assert read(cluster, web) == (3, "stop", "succeeded", "")
+
+
 def test_deadline_begins_at_the_change(cluster):
     nowhere = Placement(constraints=("node.labels.disk == ssd",))
     web = deploy(cluster, a_spec(placement=nowhere))

@@ -45,7 +45,7 @@ from swarm_agent.stacks.deployments.service_state import (
     summarize_service,
 )
 from swarm_agent.stacks.deployments.waiting_note import describe_new
-from swarm_agent.stacks.planning import start_warnings
+from swarm_agent.stacks.planning import repeated_runs, start_warnings
 from swarm_agent.status import closed_ports
 from swarm_agent.status.log_tail import describe_log
 from swarm_agent.status.task_facts import task_fact
@@ -240,6 +240,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             *maintenance.list_warnings(store, service),
             *closed_ports.list_warnings(store, service),
             *start_warnings.list_warnings(store, service, now or store.now),
+            *repeated_runs.list_warnings(store, service, now or store.now),
             *certificates.list_warnings(store, service, now or store.now),
         ],
         "Outage": str(update_outage.find_outage(store, service, now or store.now) or ""),

@@ -116,7 +116,9 @@ async def _run_as(
     return await ActingLeader(backend, attempt, order.by, identity).run(_run, command, force=order.force)
 
 
-async def at_leader(backend: Reader, request: Request, command: AnyCommand, key: str = "") -> Response:
+async def at_leader(
+    backend: Reader, request: Request, command: AnyCommand, key: str = "", *, force: bool = False
+) -> Response:
     """Have the leader, which may be this manager, carry out the command that a client's request asks for.
 
     ``key``: the request's idempotency key. Only one command of a request may have it.
@@ -125,7 +127,7 @@ async def at_leader(backend: Reader, request: Request, command: AnyCommand, key:
         NoLeader: no manager leads; nothing was done.
     """
     bound = await read_key(request, key)
-    force = flag(request, "force")
+    force = force or flag(request, "force")
     sender = request.relayed_for or await _name_sender(backend, request.client, command)
     return await _send(get_unscoped(backend), sender, command, request.credential, bound, force=force)
 

@@ -6,7 +6,7 @@ Every command passes here, also in a dry run. For each service or node that it c
 2. If they cannot, it is refused. That applies to stopping or removing the service or one on which the work
    depends. It also applies to replacing an upgrade of data, whose result the next image may not open.
 3. A forced command ends the protection of the present tasks instead. It does so also for the work that an
-   earlier change of its services waits for, so that a waiting deployment can be repeated with force.
+   earlier change of its services waits for, so that a waiting command can be repeated with force.
 4. A deployer of named services can force only the work of those.
 
 Removing a one-off task or a job that is connected to nothing is itself the request to end it.
@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import dependencies, protection
 from swarm_agent.core.control.orchestrator.protection import ProtectedWork
-from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.control.stack_members import find_service, list_services
 from swarm_agent.core.control.tasks import at_work, draining
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
@@ -62,7 +62,7 @@ class InterruptionGuard:
         self._services = services
         self._is_dry_run = isinstance(command, DryRun) or getattr(command, "dry_run", False)
         self._command = command = command.command if isinstance(command, DryRun | Preview) else command
-        self._is_forced = is_forced or (isinstance(command, ControlServices | RunJob) and command.force)
+        self.is_forced = is_forced or (isinstance(command, ControlServices | RunJob) and command.force)
         # An automatic rollback has already checked that it is safe for the data.
         self._ends_upgrades = isinstance(command, FinishDeployment)
         self._warnings: list[str] = []
@@ -75,7 +75,7 @@ class InterruptionGuard:
         admitted, self._warnings = [], []
         for group in groups:
             every = list(_list_interruptions(view, group, now))
-            if self._is_forced and not all(self._may_force(one.work) for one in every):
+            if self.is_forced and not all(self._may_force(one.work) for one in every):
                 raise PermissionDenied(
                     "forcing this change would interrupt the work of a service that this identity does not "
                     "have: wait until that has ended, or ask an admin"
@@ -93,7 +93,7 @@ class InterruptionGuard:
 
     def list_releases(self, view: View, now: int) -> tuple[Group, ...]:
         """Return the writes with which a forced command ends the waits of earlier changes."""
-        services = _list_declared(view, self._command) if self._is_forced else ()
+        services = _list_declared(view, self._command) if self.is_forced else ()
         awaited = (one for service in services for one in protection.list_awaited(view, service, now))
         found = list(filter(self._may_force, awaited))
         self._note_interrupted(view, found)
@@ -102,7 +102,7 @@ class InterruptionGuard:
         return (_end_protection(view, Group("interruptions", ()), found, now),)
 
     def _note_interrupted(self, view: View, found: list[ProtectedWork]) -> None:
-        for work in found if self._is_forced else ():
+        for work in found if self.is_forced else ():
             text = f"{protection.describe_work(view, work)}, and the forced change interrupts it"
             self._interrupted.setdefault(work.task.service_id, text)
 
@@ -110,7 +110,7 @@ class InterruptionGuard:
         return not self._services or work.task.service_name in self._services
 
     def _forces(self, work: ProtectedWork) -> bool:
-        return self._is_forced or (self._ends_upgrades and work.is_upgrade)
+        return self.is_forced or (self._ends_upgrades and work.is_upgrade)
 
     def add_warnings(self, response: Response) -> Response:
         """Return the response with the work that the command's latest writes wait for or interrupt."""
@@ -135,6 +135,9 @@ def _list_declared(view: View, command: object) -> Iterable[Service]:
         only = command.only if isinstance(command, ApplyStack) else ()
         names = {*only, *(f"{command.name}_{name}" for name in only)}
         return [one for one in list_services(view, command.name) if not only or one.spec.name in names]
+    if isinstance(command, ControlServices):
+        named = (find_service(view, command.stack, name) for name in command.services)
+        return filter(None, named) if command.services else list_services(view, command.stack)
     if isinstance(command, RecoverService):
         return filter(None, [view.services.get(command.service)])
     return ()

@@ -100,7 +100,7 @@ class ActingLeader:
         services = () if self._deployer is None else self._deployer.services
         self._interruptions = InterruptionGuard(command, is_forced=force, services=services)
         response = await handler(cast("Leader", self), command)
-        if force:
+        if self._interruptions.is_forced:
             await self._end_waits()
         for survey in self._surveys:
             response = survey.add_warnings(response)

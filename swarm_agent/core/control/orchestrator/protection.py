@@ -23,7 +23,7 @@ from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import deadlines, dependencies, upgrades
 from swarm_agent.core.control.orchestrator.abandonment import has_started
 from swarm_agent.core.control.revisions import up_to_date
-from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.control.tasks import at_work, lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, options
@@ -88,13 +88,17 @@ def list_dependent_work(view: View, service: Service, now: int) -> Iterator[Prot
 
 
 def list_awaited(view: View, service: Service, now: int) -> Iterator[ProtectedWork]:
-    """Yield the work that keeps a service from its present spec."""
+    """Yield the work that keeps a service from its present spec, or from stopping."""
     job, status = service.job, service.update_status
+    slots = {task.slot_key for task in view.tasks.by("service", service.id) if at_work(task)}
+    has_surplus = defaults.is_replicated(service.spec) and len(slots) > defaults.replicas(service.spec)
     for work in list_work(view, service, now):
         is_current = up_to_date(view, work.task) if job is None else work.task.iteration == job.iteration
-        if not is_current:
+        if not is_current or has_surplus or service.stopped_at:
             yield work
-    if status is not None and dependencies.is_updating(service):
+    if has_surplus and not defaults.replicas(service.spec):
+        yield from list_dependent_work(view, service, now)
+    elif status is not None and dependencies.is_updating(service):
         found = list_dependent_work(view, service, now)
         yield from (work for work in found if work.task.created_at < status.started_at)
 
@@ -168,7 +172,7 @@ def format_permission(view: View, work: ProtectedWork) -> str:
 def describe_wait(view: View, work: ProtectedWork) -> str:
     return (
         f"{describe_work(view, work)}, so the change waits for it. To interrupt it, run "
-        f"{format_permission(view, work)}, or repeat a waiting deployment and {FORCE}"
+        f"{format_permission(view, work)}, or repeat a waiting command and {FORCE}"
     )
 
 

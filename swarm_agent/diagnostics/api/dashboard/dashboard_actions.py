@@ -17,6 +17,7 @@ import msgspec
 from swarm_agent.access.api.route_classes import require
 from swarm_agent.core.api import write_keys
 from swarm_agent.core.api.backend import Reader, get_unscoped
+from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.routing import RouteClass
 from swarm_agent.core.http.server import HttpError, Request, Response
@@ -35,7 +36,12 @@ from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.stored.receipt_records import WriteKey, WriteReceipt
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.store import Store
-from swarm_agent.diagnostics.api.dashboard.dashboard_previews import ActionCommand, ask_leader, build_preview
+from swarm_agent.diagnostics.api.dashboard.dashboard_previews import (
+    ActionCommand,
+    ask_leader,
+    build_preview,
+    force_plan,
+)
 from swarm_agent.diagnostics.api.dashboard.serving import (
     answered_with_a_page,
     headed,
@@ -60,7 +66,7 @@ _CHECK_FIRST = (
 @answered_with_a_page
 async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     _check_role(request, request.query.get("do", ""))
-    form = _fill_form(backend, request.query)
+    form = _fill_form(backend, request.query) | ({"force": "1"} if flag(request, "force") else {})
     command, back = _command(backend, form)
     store, key = get_unscoped(backend).store, request.query.get("key", "")
     bound = await write_keys.read_key(request, key)
@@ -70,8 +76,15 @@ async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Res
         key = write_keys.make_key(backend)
         if "text/html" in request.header("Accept"):  # only a browser has a history
             return _redirect(f"plan?{urlencode({**request.query, 'key': key})}")
-    plan = await build_preview(backend, request, command, form)
-    values = {"plan": plan, "back": back, "key": key, "read_only": is_read_only(request)}
+    forced = f"plan?{urlencode({name: one for name, one in request.query.items() if name != 'key'})}&force=1"
+    try:
+        plan = await build_preview(backend, request, command, form)
+    except SwarmError as err:
+        if err.cause_code != Cause.WORK_IN_PROGRESS:
+            raise
+        return await respond_with_error(request, str(err), err.http_status, back, forced=forced)
+    plan = force_plan(plan) if "force" in form else plan
+    values = {"plan": plan, "forced": forced, "back": back, "key": key, "read_only": is_read_only(request)}
     return headed(await asyncio.to_thread(render, "plan", facts, **values))
 
 
@@ -84,7 +97,7 @@ async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Res
         raise HttpError(400, "the form has no fingerprint: preview the action first")
     key = form.get("key", "")
     try:
-        await ask_leader(backend, request, command, key)
+        await ask_leader(backend, request, command, key, force="force" in form)
     except SwarmError as err:
         if err.cause_code == Cause.KEY_REUSED:  # by an earlier version of the same preview
             return await _show_applied(facts, back)
@@ -176,7 +189,7 @@ def _command(backend: Reader, form: Form) -> tuple[ActionCommand, str]:
 
 
 def _build_service_command(service: Service, form: Form) -> ActionCommand:
-    do = form["do"]
+    do, force = form["do"], "force" in form
     if do == "pause":
         return PauseUpdate(service.id)
     version = _number(form, "version")
@@ -186,10 +199,12 @@ def _build_service_command(service: Service, form: Form) -> ActionCommand:
         return UpdateService(service.id, version, service.spec)
     if do == "scale":
         replicas = (_number(form, "replicas"),)
-        return ControlServices("scale", services=(service.id,), replicas=replicas, version=version)
+        return ControlServices(
+            "scale", services=(service.id,), replicas=replicas, version=version, force=force
+        )
     if service.job is not None and not service.stopped_at:
-        return RunJob(service.id, version=version)
-    return ControlServices("restart", services=(service.id,), version=version)
+        return RunJob(service.id, version=version, force=force)
+    return ControlServices("restart", services=(service.id,), version=version, force=force)
 
 
 def _number(form: Form, name: str) -> int:

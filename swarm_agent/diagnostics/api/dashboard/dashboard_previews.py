@@ -14,6 +14,7 @@ from swarm_agent.core.api.leader.revision_writes import digest_moves
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.plan import EARLIER_UPDATE
 from swarm_agent.core.http.server import HttpError, Request
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import (
     AnyCommand,
     DryRun,
@@ -27,6 +28,7 @@ from swarm_agent.core.objects.commands import (
     UpdateService,
 )
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.objects.remedies import ClientSyntax, use_syntax
 from swarm_agent.core.objects.spec.compose_words import describe_change
 from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.stored.records import Node, Service
@@ -89,6 +91,7 @@ class ActionPlan(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     changes: tuple[PlannedChange, ...] = ()
+    waits: bool = False  # for protected work
 
 
 async def build_preview(
@@ -104,9 +107,12 @@ async def build_preview(
     return await _preview_service(backend, request, command, form)
 
 
-async def ask_leader(backend: Reader, request: Request, command: AnyCommand, key: str = "") -> Json:
+async def ask_leader(
+    backend: Reader, request: Request, command: AnyCommand, key: str = "", *, force: bool = False
+) -> Json:
     """Return the decoded response to a command. ``key``: see ``at_leader``. Raises SwarmError if it fails."""
-    response = await at_leader(backend, request, command, key)
+    with use_syntax(ClientSyntax.SWARMCTL):  # the pages show its commands, and need the codes of warnings
+        response = await at_leader(backend, request, command, key, force=force)
     body: Json = msgspec.json.decode(response.body or b"{}")
     if response.status >= 400:
         error = HttpError(response.status, strip_rpc_prefix(body["message"]))
@@ -129,16 +135,33 @@ async def _preview_service(
     if any("Placement" not in change for change in changes):
         outcome = "it has too many tasks for a forecast"
     button, (shell, ansible) = f"{_VERBS[form['do']]} {name}", _format_equivalents(name, command)
+    is_idle = effects and all(one["Effect"] == "none" for one in effects) and not _has_work(plan)
     return ActionPlan(
         summary=f"{button}: {outcome}",
+        waits=_has_work(plan),
         button=button,
-        fields={} if effects and all(one["Effect"] == "none" for one in effects) else form,
+        fields={} if is_idle else form,
         steps=steps,
         command=shell,
         ansible=ansible,
         warnings=tuple(plan.get("Warnings") or ()),
         notes=(*(_describe_effect(one) for one in effects if one["Message"]), *_note_earlier_update(changes)),
         changes=tuple(_describe_change(one) for one in changes if one["Changes"] and form["do"] != "restart"),
+    )
+
+
+def _has_work(plan: Json) -> bool:
+    return any(one["Code"] == Cause.WORK_IN_PROGRESS for one in plan.get("Notices", ()))
+
+
+def force_plan(plan: ActionPlan) -> ActionPlan:
+    """Return the page of a forced preview. Docker's commands have no such option, so they are left out."""
+    return msgspec.structs.replace(
+        plan,
+        button=f"{plan.button} with force",
+        command=f"{plan.command} --force" if plan.command.startswith("swarmctl") else "",
+        ansible=plan.ansible and f"{plan.ansible}\n    force: true",
+        waits=False,
     )
 
 
@@ -150,7 +173,8 @@ def _note_earlier_update(changes: Iterable[Json]) -> list[str]:
 
 
 def _describe_effect(effect: Json) -> str:
-    link = "" if effect["Effect"] == "none" else "would be started, because "
+    verb = "restarted" if effect["Effect"] == "restart" else "started"
+    link = "" if effect["Effect"] == "none" else f"would be {verb}, because "
     return f"Service {effect['Name']} {link}{effect['Message']}"
 
 
@@ -186,6 +210,7 @@ async def _preview_stack(
         command=f"swarmctl stack rollback {shlex.quote(name)} --to {number}",
         ansible=f"{task}    state: rolled_back\n    deployment: {number}",
         warnings=tuple(plan["Warnings"]),
+        waits=_has_work(plan),
         notes=(_STACK_NOTE,) if changes else (),
         changes=tuple(map(_describe_change, changes)),
     )
@@ -216,6 +241,7 @@ async def _preview_node(
         steps=steps,
         command=f"docker node update --availability {shlex.quote(availability)} {shlex.quote(name)}",
         ansible=f"- swarm.cluster.swarm_node:\n    node: {name}\n    availability: {availability}",
+        waits=_has_work(plan),
         warnings=(*plan.get("Warnings", ()), *(volume.text for volume in outcome.volumes)),
     )
 

@@ -213,13 +213,13 @@ def headed(page: bytes, status: int = 200) -> Response:
 
 
 async def respond_with_error(
-    request: Request, message: str, status: int, back: str = "", advice: str = ""
+    request: Request, message: str, status: int, back: str = "", advice: str = "", forced: str = ""
 ) -> Response:
-    """A page that is only unavailable for now loads itself again."""
+    """A page that is only unavailable for now loads itself again. ``forced``: a preview that may succeed."""
     is_temporary = status == 503 and request.method == "GET"
     advice = "This page loads again every few seconds." if is_temporary else advice
     values = {"headline": message, "back": back, "access": _find_access(request), "advice": advice}
-    page = headed(await asyncio.to_thread(render, "error", None, **values), status)
+    page = headed(await asyncio.to_thread(render, "error", None, forced=forced, **values), status)
     return replace(page, headers=(*page.headers, ("Refresh", str(RELOAD_S)))) if is_temporary else page
 
 

@@ -8,11 +8,10 @@ import msgspec
 
 from swarm_agent.core.api.answers import ApiAnswer
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.control.stack_members import find_service, list_services
 from swarm_agent.core.http.server import HttpError, Request
 from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.spec.service_control import ControlAction, ControlServices
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 
@@ -74,17 +73,11 @@ def select_services(view: View, command: ControlServices) -> list[Service]:
         raise HttpError(404, f"stack {command.stack} not found: see swarmctl stack ls")
     found = []
     for name in command.services:
-        own = _find(view, f"{command.stack}_{name}")
-        service = own if own and own.spec.labels.get(STACK_LABEL) == command.stack else _find(view, name)
+        service = find_service(view, command.stack, name)
         if service is None:
             raise HttpError(404, _describe_missing(view, name, command, members))
         found.append(service)
     return found or members
-
-
-def _find(view: View, name: str) -> Service | None:
-    named = (one for one in view.services.by("name", name.lower()) if one.spec.name == name)
-    return next(named, None) or view.services.get(name)
 
 
 def _describe_missing(view: View, name: str, command: ControlServices, members: list[Service]) -> str:

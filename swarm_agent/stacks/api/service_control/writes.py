@@ -19,7 +19,7 @@ from swarm_agent.core.api.leader import retry_writes, service_rows
 from swarm_agent.core.api.leader.writes import check_proposal, set_result
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.names import named_service
-from swarm_agent.core.control.orchestrator import data_hold, dependencies, jobs, stopping
+from swarm_agent.core.control.orchestrator import data_hold, dependencies, jobs, protection, stopping
 from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings, with_count
 from swarm_agent.core.control.slot_states import StateReason
@@ -68,7 +68,7 @@ class _ControlDraft:
 
     def __init__(self, backend: Leader, command: ControlServices) -> None:
         self._backend, self._store = backend, backend.store
-        self._is_named = bool(command.services)
+        self._is_named, self._is_forced = bool(command.services), command.force
         self.now = backend.now()
         self.view = PendingView(backend.store)
         self.view.group(f"stack/{command.stack}")
@@ -159,6 +159,8 @@ class _ControlDraft:
             self._start(service)
         elif dependencies.runs_once(self._store, service) and not self._is_named:
             self._note(service, "none", f"is a one-time task; to run it again: swarmctl restart {name}")
+        elif self._is_forced and any(protection.list_awaited(self._store, service, self.now)):
+            self._note(service, "restart", "its waiting change replaces the tasks")
         elif is_unfinished(service) and dependencies.has_older_task(self._store, service):
             raise FailedPrecondition(
                 f"the update of service {name} is unfinished, and a restart would replace the tasks of the "

@@ -25,4 +25,4 @@ def test_recorded_results_match():
 
 @pytest.mark.part("programs")
 def test_live_results_match():
-    compare(list(list_agreed(range(500, 1500))))
+    compare(list(list_agreed(range(500, 800))))

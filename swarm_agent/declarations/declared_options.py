@@ -17,7 +17,7 @@ from swarm_agent.declarations.exclusive import is_default
 from swarm_agent.declarations.option_labels import OPTION_LABELS, SECRET_ENV
 from swarm_agent.declarations.options import ServiceOptions
 from swarm_agent.declarations.service_fields import KEEP_COUNT, get_mode
-from swarm_agent.shared.assignments import Assignment, FieldPath, apply, get_field
+from swarm_agent.shared.assignments import FieldAssignment, FieldPath, apply, get_field
 from swarm_agent.shared.option_values import Invalid
 from swarm_agent.shared.version_labels import remove_own_labels
 
@@ -66,7 +66,7 @@ def write(spec: Json, declared: set[str] | None) -> Json:
     if declared is None and read(spec) is None:
         return spec
     text = None if declared is None else ",".join(sorted(declared))
-    return apply(spec, [Assignment(RECORD, text)])
+    return apply(spec, [FieldAssignment(RECORD, text)])
 
 
 def list_stated(options: ServiceOptions) -> set[str]:

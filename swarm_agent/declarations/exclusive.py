@@ -20,7 +20,7 @@ from swarm_agent.declarations.service_fields import (
     TEMPLATE,
     without_live_count,
 )
-from swarm_agent.shared.assignments import Assignment, FieldPath, apply, plain
+from swarm_agent.shared.assignments import FieldAssignment, FieldPath, apply, plain
 from swarm_agent.shared.hidden_values import compare_variables
 from swarm_agent.shared.version_labels import list_own_labels
 
@@ -86,8 +86,8 @@ _ENTRIES: dict[FieldPath, Callable[[Any], Iterable[str]]] = {
 
 
 def complete(
-    stated: list[Assignment], before: Json, version_labels: dict[str, str], *, keeps_count: bool
-) -> tuple[list[Assignment], list[str]]:
+    stated: list[FieldAssignment], before: Json, version_labels: dict[str, str], *, keeps_count: bool
+) -> tuple[list[FieldAssignment], list[str]]:
     """Return the assignments for the whole spec, and the paths that change because they are omitted.
 
     The paths include the entries that a stated list or map lacks.
@@ -95,12 +95,12 @@ def complete(
     wanted = {one.path: one for one in kept_labels.keep(stated, before, is_whole=True)}
     if version_labels:
         given = wanted[LABELS].value if LABELS in wanted else {}
-        wanted[LABELS] = Assignment(LABELS, {**version_labels, **given})
+        wanted[LABELS] = FieldAssignment(LABELS, {**version_labels, **given})
     omitted = []
     for path, one in wanted.items():
         if lost := _list_lost_entries(one, before):
             omitted += [".".join((*path, name)) for name in lost]
-            wanted[path] = Assignment(path, one.value)  # its own comparison may ignore the difference
+            wanted[path] = FieldAssignment(path, one.value)  # its own comparison may ignore the difference
     spared = [("Name",), (*TEMPLATE, "ForceUpdate"), *(_COUNTS if keeps_count else ())]
     if "Replicas" in kept_labels.read_migration(before):
         spared += [*_COUNTS, (*TEMPLATE, "Placement", "MaxReplicas")]
@@ -108,7 +108,7 @@ def complete(
         spared.append(_PLATFORMS)
     resets = _list_resets(before, (), {*wanted, *spared})
     found = without_live_count(before, [*wanted.values(), *resets])
-    bare = apply(before, [Assignment(_PLATFORMS, None)])  # they belong to the former image
+    bare = apply(before, [FieldAssignment(_PLATFORMS, None)])  # they belong to the former image
     omitted += [
         ".".join(one.path)
         for one in found
@@ -117,7 +117,7 @@ def complete(
     return found, sorted(omitted)
 
 
-def _list_lost_entries(wanted: Assignment, before: Json) -> list[str]:
+def _list_lost_entries(wanted: FieldAssignment, before: Json) -> list[str]:
     name, old = _ENTRIES.get(wanted.path), wanted.now(before)
     if name is None or not old:
         return []
@@ -125,7 +125,7 @@ def _list_lost_entries(wanted: Assignment, before: Json) -> list[str]:
     return sorted(set(name(old)).difference(name(wanted.value), own))
 
 
-def _list_resets(section: Json, parent: FieldPath, assigned: set[FieldPath]) -> Iterator[Assignment]:
+def _list_resets(section: Json, parent: FieldPath, assigned: set[FieldPath]) -> Iterator[FieldAssignment]:
     for key, value in section.items():
         path = (*parent, key)
         if path in assigned or is_default(path, value):
@@ -134,7 +134,7 @@ def _list_resets(section: Json, parent: FieldPath, assigned: set[FieldPath]) -> 
         if isinstance(value, dict) and (is_partly_assigned or path[0] in ("Mode", "EndpointSpec")):
             yield from _list_resets(value, path, assigned)
         else:
-            yield Assignment(path, _STATED_DEFAULTS.get(path), lambda value: value)
+            yield FieldAssignment(path, _STATED_DEFAULTS.get(path), lambda value: value)
 
 
 def is_default(path: FieldPath, value: Any) -> bool:

@@ -16,7 +16,7 @@ from swarm_agent.core.objects.labels.handover import MIGRATION
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.declarations import service_parts as parts
 from swarm_agent.declarations.option_labels import OPTION_LABELS
-from swarm_agent.shared.assignments import Assignment, FieldPath, get_field
+from swarm_agent.shared.assignments import FieldAssignment, FieldPath, get_field
 from swarm_agent.shared.option_values import Invalid
 from swarm_agent.shared.version_labels import list_own_labels
 
@@ -46,7 +46,7 @@ def read_migration(spec: Json) -> Json:
     return found if isinstance(found, dict) else {}
 
 
-def keep(stated: list[Assignment], before: Json, *, is_whole: bool = False) -> list[Assignment]:
+def keep(stated: list[FieldAssignment], before: Json, *, is_whole: bool = False) -> list[FieldAssignment]:
     """Apply rule 1. ``is_whole``: the maps and lists that no option states are replaced too."""
     kept = _find_labels(before, _KEPT)
     own = (*read_migration(before).get("Added", ()), f"node.id=={kept[_LABELS].get(_PIN_LABEL)}")
@@ -55,7 +55,7 @@ def keep(stated: list[Assignment], before: Json, *, is_whole: bool = False) -> l
     return _add(stated, {path: entries for path, entries in kept.items() if path in paths})
 
 
-def keep_stack(stated: list[Assignment], replaced: Json) -> list[Assignment]:
+def keep_stack(stated: list[FieldAssignment], replaced: Json) -> list[FieldAssignment]:
     """Apply rule 2 to the assignments for the new object."""
     return _add(stated, _find_labels(replaced, _OF_STACK))
 
@@ -76,14 +76,14 @@ def _find_labels(spec: Json, names: Collection[str]) -> dict[FieldPath, Any]:
     return {path: select(get_field(spec, path), names) for path in (_LABELS, _CONTAINER_LABELS)}
 
 
-def _add(stated: list[Assignment], kept: dict[FieldPath, Any]) -> list[Assignment]:
+def _add(stated: list[FieldAssignment], kept: dict[FieldPath, Any]) -> list[FieldAssignment]:
     wanted = {one.path: one for one in stated}
     for path, entries in kept.items():
         given = wanted[path].value if path in wanted else ()
         if entries and path == _CONSTRAINTS:
-            wanted[path] = Assignment(path, list(dict.fromkeys([*given, *entries])), parts.constraints)
+            wanted[path] = FieldAssignment(path, list(dict.fromkeys([*given, *entries])), parts.constraints)
         elif entries and path in wanted:
-            wanted[path] = Assignment(path, {**entries, **dict(given)})
+            wanted[path] = FieldAssignment(path, {**entries, **dict(given)})
         elif entries:  # first, so that it does not undo the assignments to single labels
-            wanted = {path: Assignment(path, entries), **wanted}
+            wanted = {path: FieldAssignment(path, entries), **wanted}
     return list(wanted.values())

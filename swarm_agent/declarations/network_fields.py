@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.declarations.options import NetworkOptions, SubnetOption
-from swarm_agent.shared.assignments import Assignment
+from swarm_agent.shared.assignments import FieldAssignment
 from swarm_agent.shared.option_values import text_map
 
 _SETTINGS = (
@@ -23,7 +23,7 @@ _SETTINGS = (
 )
 
 
-def list_assignments(options: NetworkOptions) -> list[Assignment]:
+def list_assignments(options: NetworkOptions) -> list[FieldAssignment]:
     copied = {
         "Driver": options.driver,
         "Attachable": options.attachable,
@@ -31,21 +31,21 @@ def list_assignments(options: NetworkOptions) -> list[Assignment]:
         "Ingress": options.ingress,
         "EnableIPv6": options.enable_ipv6,
     }
-    found = [Assignment((field,), value) for field, value in copied.items() if value is not None]
+    found = [FieldAssignment((field,), value) for field, value in copied.items() if value is not None]
     if options.labels is not None:
-        found.append(Assignment(("Labels",), text_map(options.labels, "labels")))
+        found.append(FieldAssignment(("Labels",), text_map(options.labels, "labels")))
     if (given := options.driver_options) is not None:
         lowered = {key: str(one).lower() if isinstance(one, bool) else one for key, one in given.items()}
         wanted = text_map(lowered, "driver_options")
         # Only the stated keys count, because the swarm adds others.
         found.append(
-            Assignment(("Options",), wanted, lambda now: {key: (now or {}).get(key) for key in wanted})
+            FieldAssignment(("Options",), wanted, lambda now: {key: (now or {}).get(key) for key in wanted})
         )
     if options.config_from is not None:
-        found.append(Assignment(("ConfigFrom", "Network"), options.config_from))
+        found.append(FieldAssignment(("ConfigFrom", "Network"), options.config_from))
     if options.ipam_config:
         subnets = [_build_subnet(one) for one in options.ipam_config]
-        found.append(Assignment(("IPAM", "Config"), subnets, _compare_subnets(subnets)))
+        found.append(FieldAssignment(("IPAM", "Config"), subnets, _compare_subnets(subnets)))
     return found
 
 

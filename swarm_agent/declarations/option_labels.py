@@ -8,7 +8,7 @@ import re
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels import port_addresses, secret_env
 from swarm_agent.declarations.options import PortOption, ServiceSettings
-from swarm_agent.shared.assignments import Assignment, get_field
+from swarm_agent.shared.assignments import FieldAssignment, get_field
 from swarm_agent.shared.option_values import Invalid, text_map
 
 PORT_ADDRESSES = port_addresses.LABEL
@@ -36,7 +36,7 @@ def merge_ports(publish: list[PortOption]) -> list[PortOption]:
     return merged
 
 
-def add_labels(found: list[Assignment], options: ServiceSettings, before: Json) -> list[Assignment]:
+def add_labels(found: list[FieldAssignment], options: ServiceSettings, before: Json) -> list[FieldAssignment]:
     """Add both labels to the assignments. Without its option, a label keeps its value."""
     stated = next((one.value for one in found if one.path == ("Labels",)), {})
     if SECRET_ENV in stated:
@@ -48,12 +48,16 @@ def add_labels(found: list[Assignment], options: ServiceSettings, before: Json) 
     return _assign_label(found, SECRET_ENV, variables, before)
 
 
-def _assign_label(found: list[Assignment], name: str, value: str | None, before: Json) -> list[Assignment]:
+def _assign_label(
+    found: list[FieldAssignment], name: str, value: str | None, before: Json
+) -> list[FieldAssignment]:
     labels = next((one for one in found if one.path == ("Labels",)), None)
     if labels and value:
-        return [Assignment(one.path, {**one.value, name: value}) if one is labels else one for one in found]
+        return [
+            FieldAssignment(one.path, {**one.value, name: value}) if one is labels else one for one in found
+        ]
     is_stored = (get_field(before, ("Labels", name)) or None) == (value or None)
-    return found if labels or is_stored else [*found, Assignment(("Labels", name), value)]
+    return found if labels or is_stored else [*found, FieldAssignment(("Labels", name), value)]
 
 
 def _format_addresses(publish: list[PortOption] | None, stated: str | None, stored: str | None) -> str | None:

@@ -14,7 +14,7 @@ from swarm_agent.declarations import declared_options, exclusive, option_labels,
 from swarm_agent.declarations.options import ServiceOptions, ServiceSettings
 from swarm_agent.declarations.service_fields import CONTAINER, IMAGE, KEEP_COUNT, LABELS, TEMPLATE, ObjectIds
 from swarm_agent.shared import hidden_values, version_labels
-from swarm_agent.shared.assignments import Assignment, apply, difference, get_field
+from swarm_agent.shared.assignments import FieldAssignment, apply, difference, get_field
 from swarm_agent.shared.image_names import strip_digest
 from swarm_agent.shared.option_values import Invalid
 from swarm_agent.shared.version_labels import CurrentVersions
@@ -33,22 +33,20 @@ class NamedObjects:
 
 @dataclass(frozen=True)
 class WantedSpec:
-    assignments: list[Assignment]
+    assignments: list[FieldAssignment]
     reset: list[str] = field(default_factory=list)  # the paths that change only because they are omitted
     record: Json = field(default_factory=dict)  # of ``filled_values``
 
 
-def check_options(options: ServiceOptions) -> ServiceOptions:
-    """Return the options with those that ``exclusive`` implies. Raises Invalid."""
+def check_options(options: ServiceOptions) -> None:
+    """Refuse what is invalid whatever the swarm contains."""
     service_fields.check_name(options.name)
-    if options.exclusive and options.state == "present":
-        if options.image is None:
-            raise Invalid(
-                "image",
-                "is required with exclusive, because the task's options are then the service's whole "
-                "specification",
-            )
-        options = make_exclusive(options)
+    if options.exclusive and options.state == "present" and options.image is None:
+        raise Invalid(
+            "image",
+            "is required with exclusive, because the task's options are then the service's whole "
+            "specification",
+        )
     service_fields.list_assignments(options)
     if options.revision is not None and options.state != "rolled_back":
         raise Invalid("revision", "needs state: rolled_back")
@@ -56,10 +54,10 @@ def check_options(options: ServiceOptions) -> ServiceOptions:
         for name in (*ServiceSettings.__struct_fields__, "exclusive", "recreate", "force_update"):
             if getattr(options, name) is not None and getattr(options, name) is not False:
                 raise Invalid(name, "cannot be combined with state: rolled_back")
-    return options
 
 
 def make_exclusive(options: ServiceOptions) -> ServiceOptions:
+    """Return the options with those that ``exclusive`` implies."""
     return replace(
         options,
         exclusive=True,
@@ -78,10 +76,12 @@ def must_resolve(options: ServiceOptions, before: Json) -> bool:
     return not is_same or options.resolve_image == "always"
 
 
-def list_stated(options: ServiceOptions, named: NamedObjects, before: Json) -> list[Assignment]:
+def list_stated(options: ServiceOptions, named: NamedObjects, before: Json) -> list[FieldAssignment]:
     """Return the assignments of the options that the task states."""
     found = option_labels.add_labels(service_fields.list_assignments(options, named.ids), options, before)
-    return [Assignment(IMAGE, named.image) if named.image and one.path == IMAGE else one for one in found]
+    return [
+        FieldAssignment(IMAGE, named.image) if named.image and one.path == IMAGE else one for one in found
+    ]
 
 
 def list_named_kinds(options: ServiceOptions) -> list[str]:
@@ -91,7 +91,7 @@ def list_named_kinds(options: ServiceOptions) -> list[str]:
 
 
 def complete(
-    stated: list[Assignment], options: ServiceOptions, named: NamedObjects, before: Json
+    stated: list[FieldAssignment], options: ServiceOptions, named: NamedObjects, before: Json
 ) -> WantedSpec:
     """Add the current versions of secrets and configs and, with ``exclusive``, reset all that is omitted."""
     if options.exclusive:
@@ -103,15 +103,15 @@ def complete(
     own = version_labels.build_labels(spec, before, named.versions, list_named_kinds(options))
     if any(one.path == LABELS for one in stated):
         return WantedSpec(
-            [Assignment(LABELS, one.value | own) if one.path == LABELS else one for one in stated]
+            [FieldAssignment(LABELS, one.value | own) if one.path == LABELS else one for one in stated]
         )
     names = sorted({*version_labels.list_own_labels(old), *own})
-    return WantedSpec([*stated, *(Assignment((*LABELS, name), own.get(name)) for name in names)])
+    return WantedSpec([*stated, *(FieldAssignment((*LABELS, name), own.get(name)) for name in names)])
 
 
 def compare(
     wanted: WantedSpec, options: ServiceOptions, named: NamedObjects, before: Json, unrecorded: set[str]
-) -> list[Assignment]:
+) -> list[FieldAssignment]:
     """Return the assignments that an update has to make.
 
     ``unrecorded``: the options that this task is the first to declare.
@@ -119,13 +119,13 @@ def compare(
     changed = service_fields.without_live_count(before, difference(before, wanted.assignments))
     if not changed:
         outdated = version_labels.list_outdated(before, named.versions) if list_named_kinds(options) else []
-        changed = [Assignment((*LABELS, label), before["Labels"][label]) for label in outdated]
+        changed = [FieldAssignment((*LABELS, label), before["Labels"][label]) for label in outdated]
         # The task now states what was set by hand. An update would run a job again.
         is_recorded = options.image and "job" not in service_fields.get_mode(before)
         if is_recorded and (unrecorded - {"replicas"}) & declared_options.list_effective(before, {}):
-            changed.append(Assignment(declared_options.RECORD, None))
+            changed.append(FieldAssignment(declared_options.RECORD, None))
     if options.force_update:
-        changed.append(Assignment(_FORCE_UPDATE, (get_field(before, _FORCE_UPDATE) or 0) + 1))
+        changed.append(FieldAssignment(_FORCE_UPDATE, (get_field(before, _FORCE_UPDATE) or 0) + 1))
     return changed
 
 

@@ -23,7 +23,7 @@ from swarm_agent.declarations.options import (
     RolloutOption,
     ServiceSettings,
 )
-from swarm_agent.shared.assignments import Assignment, FieldPath, apply, as_set, plain
+from swarm_agent.shared.assignments import FieldAssignment, FieldPath, apply, as_set, plain
 from swarm_agent.shared.image_names import strip_digest
 from swarm_agent.shared.option_values import Invalid, nanoseconds, size, text, text_map
 
@@ -78,7 +78,7 @@ def check_name(name: str) -> None:
         )
 
 
-def list_assignments(options: ServiceSettings, ids: ObjectIds | None = None) -> list[Assignment]:
+def list_assignments(options: ServiceSettings, ids: ObjectIds | None = None) -> list[FieldAssignment]:
     """Return the assignments of the stated options. Without ``ids``, names stand for them."""
     ids = ids or {}
     return [
@@ -106,10 +106,10 @@ def _assign(
     option: str = "",
     convert: Callable[[T, str], Any] | None = None,
     normal: Callable[[Any], Any] | None = None,
-) -> Iterator[Assignment]:
+) -> Iterator[FieldAssignment]:
     """Yield the assignment of an option, unless it is omitted."""
     if value is not None:
-        yield Assignment(field, convert(value, option) if convert else value, normal)
+        yield FieldAssignment(field, convert(value, option) if convert else value, normal)
 
 
 def _each(convert: Callable[[T, str], Any]) -> Callable[[Iterable[T], str], list[Any]]:
@@ -127,9 +127,9 @@ def _check_natural(value: int, option: str) -> int:
     return value
 
 
-def _assign_program(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_program(options: ServiceSettings) -> Iterator[FieldAssignment]:
     if options.image is not None:  # without a digest, it matches any that the service was resolved to
-        yield Assignment(IMAGE, options.image, plain if "@" in options.image else strip_digest)
+        yield FieldAssignment(IMAGE, options.image, plain if "@" in options.image else strip_digest)
     yield from _assign((*CONTAINER, "Command"), options.command, "command", _split_words)
     for option, (field, normal) in _COPIED.items():
         yield from _assign((*CONTAINER, field), getattr(options, option), normal=normal)
@@ -148,7 +148,7 @@ def _split_words(value: Any, option: str) -> list[str]:
         raise Invalid(option, f"cannot be split into words: {error}") from error
 
 
-def _assign_maps(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_maps(options: ServiceSettings) -> Iterator[FieldAssignment]:
     yield from _assign(LABELS, options.labels, "labels", text_map)
     yield from _assign((*CONTAINER, "Labels"), options.container_labels, "container_labels", text_map)
     yield from _assign((*CONTAINER, "Sysctls"), options.sysctls, "sysctls", text_map)
@@ -156,10 +156,10 @@ def _assign_maps(options: ServiceSettings) -> Iterator[Assignment]:
     yield from _assign((*CONTAINER, "Ulimits"), options.ulimits, "ulimits", build, parts.ulimits)
 
 
-def _assign_resolver(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_resolver(options: ServiceSettings) -> Iterator[FieldAssignment]:
     if options.hosts is not None:
         lines = [f"{address} {name}" for name, address in sorted(text_map(options.hosts, "hosts").items())]
-        yield Assignment((*CONTAINER, "Hosts"), lines, as_set)
+        yield FieldAssignment((*CONTAINER, "Hosts"), lines, as_set)
     section = (*CONTAINER, "DNSConfig")
     yield from _assign((*section, "Nameservers"), options.dns, "dns", _each(_check_address))
     yield from _assign((*section, "Search"), options.dns_search)
@@ -174,7 +174,7 @@ def _check_address(value: str, option: str) -> str:
     return value
 
 
-def _assign_environment(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_environment(options: ServiceSettings) -> Iterator[FieldAssignment]:
     """Values from ``env`` take precedence over those from ``env_files``."""
     grace, field = options.stop_grace_period, (*CONTAINER, "StopGracePeriod")
     yield from _assign(field, grace, "stop_grace_period", nanoseconds, _or(10 * 10**9))
@@ -193,7 +193,7 @@ def _assign_environment(options: ServiceSettings) -> Iterator[Assignment]:
         found.update(_each(_split_variable)(env, "env"))
     else:
         raise Invalid("env", "must be a mapping or a list of NAME=VALUE")
-    yield Assignment((*CONTAINER, "Env"), ["=".join(pair) for pair in sorted(found.items())], as_set)
+    yield FieldAssignment((*CONTAINER, "Env"), ["=".join(pair) for pair in sorted(found.items())], as_set)
 
 
 def _split_variable(line: Any, option: str) -> tuple[str, str]:
@@ -203,7 +203,7 @@ def _split_variable(line: Any, option: str) -> tuple[str, str]:
     return name, value
 
 
-def _assign_mode(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_mode(options: ServiceSettings) -> Iterator[FieldAssignment]:
     mode = options.mode
     replicas, concurrent = (
         None if n == KEEP_COUNT else n for n in (options.replicas, options.max_concurrent)
@@ -213,7 +213,7 @@ def _assign_mode(options: ServiceSettings) -> Iterator[Assignment]:
     if mode in ("global", "global-job"):
         if replicas is not None:
             raise Invalid("replicas", f"a {mode} service has one task on each node; leave replicas out")
-        yield Assignment(("Mode", _MODES[mode]), {}, lambda value: value is not None)
+        yield FieldAssignment(("Mode", _MODES[mode]), {}, lambda value: value is not None)
     elif mode == "replicated-job":
         section = ("Mode", "ReplicatedJob")
         yield from _assign((*section, "TotalCompletions"), replicas, "replicas", _check_natural)
@@ -222,14 +222,14 @@ def _assign_mode(options: ServiceSettings) -> Iterator[Assignment]:
         yield from _assign(REPLICAS, replicas, "replicas", _check_natural)
 
 
-def _assign_connections(options: ServiceSettings, ids: Mapping[str, str]) -> Iterator[Assignment]:
+def _assign_connections(options: ServiceSettings, ids: Mapping[str, str]) -> Iterator[FieldAssignment]:
     if options.publish is not None:
         ports = _each(parts.build_port)(merge_ports(options.publish), "publish")
-        yield Assignment(("EndpointSpec", "Ports"), ports, parts.ports)
+        yield FieldAssignment(("EndpointSpec", "Ports"), ports, parts.ports)
     yield from _assign(("EndpointSpec", "Mode"), options.endpoint_mode, normal=_or("vip"))
     if options.networks is not None:
         wanted = [one | {"Target": ids.get(one["Target"], one["Target"])} for one in list_networks(options)]
-        yield Assignment((*TEMPLATE, "Networks"), wanted, parts.networks)
+        yield FieldAssignment((*TEMPLATE, "Networks"), wanted, parts.networks)
 
 
 def list_networks(options: ServiceSettings) -> list[Json]:
@@ -237,19 +237,19 @@ def list_networks(options: ServiceSettings) -> list[Json]:
     return _each(parts.build_network)(options.networks or (), "networks")
 
 
-def _assign_files(options: ServiceSettings, ids: ObjectIds) -> Iterator[Assignment]:
+def _assign_files(options: ServiceSettings, ids: ObjectIds) -> Iterator[FieldAssignment]:
     for option, kind, given in (
         ("secrets", "Secret", options.secrets),
         ("configs", "Config", options.configs),
     ):
         if given is not None:
             wanted = _each(partial(parts.build_reference, kind, ids.get(option, {})))(given, option)
-            yield Assignment((*CONTAINER, f"{kind}s"), wanted, parts.references(kind))
+            yield FieldAssignment((*CONTAINER, f"{kind}s"), wanted, parts.references(kind))
     build = _each(parts.build_mount)
     yield from _assign((*CONTAINER, "Mounts"), options.mounts, "mounts", build, parts.mounts)
 
 
-def _assign_placement(given: PlacementOption) -> Iterator[Assignment]:
+def _assign_placement(given: PlacementOption) -> Iterator[FieldAssignment]:
     section, path = (*TEMPLATE, "Placement"), "placement"
     check, build = _each(_check_constraint), _each(parts.build_preference)
     yield from _assign(
@@ -272,13 +272,13 @@ def _check_constraint(constraint: str, option: str) -> str:
     return constraint
 
 
-def _assign_resources(given: ResourcesOption, option: str) -> Iterator[Assignment]:
+def _assign_resources(given: ResourcesOption, option: str) -> Iterator[FieldAssignment]:
     """Zero removes a limit or reservation."""
     section = (*TEMPLATE, "Resources", option.title())
     yield from _assign((*section, "NanoCPUs"), given.cpus, f"{option}.cpus", _convert_cpus)
     yield from _assign((*section, "MemoryBytes"), given.memory, f"{option}.memory", _convert_memory)
     if given.pids is not None:
-        yield Assignment((*section, "Pids"), _check_natural(given.pids, f"{option}.pids") or None)
+        yield FieldAssignment((*section, "Pids"), _check_natural(given.pids, f"{option}.pids") or None)
 
 
 def _convert_cpus(cpus: float, option: str) -> int | None:
@@ -296,7 +296,7 @@ def _convert_memory(given: str, option: str) -> int | None:
     return memory or None
 
 
-def _assign_restarts(given: RestartOption) -> Iterator[Assignment]:
+def _assign_restarts(given: RestartOption) -> Iterator[FieldAssignment]:
     section, path = (*TEMPLATE, "RestartPolicy"), "restart_config"
     yield from _assign((*section, "Condition"), given.condition, normal=_or("any"))
     yield from _assign((*section, "Delay"), given.delay, f"{path}.delay", nanoseconds, _or(5 * 10**9))
@@ -304,7 +304,7 @@ def _assign_restarts(given: RestartOption) -> Iterator[Assignment]:
     yield from _assign((*section, "Window"), given.window, f"{path}.window", nanoseconds)
 
 
-def _assign_rollout(given: RolloutOption, option: str, section: str) -> Iterator[Assignment]:
+def _assign_rollout(given: RolloutOption, option: str, section: str) -> Iterator[FieldAssignment]:
     """A missing order is not stop-first, because the leader chooses that of a routed service."""
     fields: tuple[tuple[str, str, Callable[[Any, str], Any] | None], ...] = (
         ("parallelism", "Parallelism", _check_natural),
@@ -325,7 +325,7 @@ def _check_ratio(value: float, option: str) -> float:
     return value
 
 
-def _assign_health(given: HealthOption) -> Iterator[Assignment]:
+def _assign_health(given: HealthOption) -> Iterator[FieldAssignment]:
     section = (*CONTAINER, "Healthcheck")
     yield from _assign((*section, "Test"), given.test, "healthcheck.test", _convert_test)
     for name, field in (("interval", "Interval"), ("timeout", "Timeout"), ("start_period", "StartPeriod")):
@@ -342,13 +342,13 @@ def _convert_test(test: Any, option: str) -> list[str]:
     return [text(word, option) for word in test]
 
 
-def _assign_logging(options: ServiceSettings) -> Iterator[Assignment]:
+def _assign_logging(options: ServiceSettings) -> Iterator[FieldAssignment]:
     if (given := options.logging) is None:
         return
     if not given.driver and given.options:
         raise Invalid("logging.driver", "is needed, because options belong to a driver")
     wanted = {"Name": given.driver, "Options": text_map(given.options or {}, "logging.options")}
-    yield Assignment((*TEMPLATE, "LogDriver"), wanted if given.driver else None, parts.log_driver)
+    yield FieldAssignment((*TEMPLATE, "LogDriver"), wanted if given.driver else None, parts.log_driver)
 
 
 def get_mode(spec: Json) -> Any:
@@ -370,7 +370,7 @@ def make_base(name: str, mode: str | None) -> Json:
     }
 
 
-def build_spec(before: Json, assignments: Iterable[Assignment]) -> Json:
+def build_spec(before: Json, assignments: Iterable[FieldAssignment]) -> Json:
     """Apply the assignments. A new policy gets all its defaults, because the API reads a missing 1 as 0."""
     after = apply(before, assignments)
     for key in ("UpdateConfig", "RollbackConfig"):
@@ -379,7 +379,7 @@ def build_spec(before: Json, assignments: Iterable[Assignment]) -> Json:
     return after
 
 
-def without_live_count(before: Json, changed: list[Assignment]) -> list[Assignment]:
+def without_live_count(before: Json, changed: list[FieldAssignment]) -> list[FieldAssignment]:
     """Leave out a new count while the autoscaler owns it, which a count of 0 suspends until the next one."""
     for spec in (before, apply(before, changed)):
         labels = spec.get("Labels") or {}

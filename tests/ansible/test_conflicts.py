@@ -1,7 +1,7 @@
 """A refusal has typed conflicts."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _conflicts, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 
 from swarm_agent.core.objects import features
@@ -60,7 +60,6 @@ def test_refusals_name_their_conflicts():
         with pytest.raises(ApiError) as refusal:
             send("plan", {"new": {"image": "web:1", **service}}, **more)
         assert [tuple(one.values()) for one in refusal.value.conflicts] == [expected], refusal.value
-        assert _conflicts.list_conflicts(refusal.value) == [expected]
 
 
 def test_plan_has_the_conflicts_of_its_warnings():

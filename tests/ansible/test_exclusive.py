@@ -3,21 +3,19 @@
 import copy
 import re
 
+import msgspec
 import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import (
-    _compare,
-    _declared_options,
-    _exclusive,
     _maintenance,
-    _service,
-    _service_module,
     _service_options,
-    _stack_module,
 )
 
 from swarm_agent.core.control.revisions import canonical
 from swarm_agent.core.objects.labels import handover
+from swarm_agent.declarations import declared_options, exclusive, service_fields
+from swarm_agent.declarations.options import ServiceSettings
+from swarm_agent.shared import assignments
 from swarm_agent.takeover import specs
 from tests.ansible import test_outcomes
 from tests.ansible.test_playbooks import ROOT
@@ -57,8 +55,10 @@ EVERYTHING = {
 
 # For the options that EVERYTHING lacks.
 SAMPLES = {
-    **dict.fromkeys(("replicas", "max_concurrent", "pids", "cpus", "retries", "max_attempts"), 1),
-    **dict.fromkeys(("max_failure_ratio", "read_only", "tty"), True),
+    **dict.fromkeys(
+        ("replicas", "max_concurrent", "pids", "cpus", "max_failure_ratio", "retries", "max_attempts"), 1
+    ),
+    **dict.fromkeys(("read_only", "tty"), True),
     **dict.fromkeys(("interval", "timeout", "start_period", "window", "delay", "monitor"), "1s"),
     **dict.fromkeys(
         ("stop_signal", "working_dir", "hostname", "condition", "failure_action", "endpoint_mode"), "a"
@@ -179,18 +179,18 @@ def test_pin_of_a_maintenance_is_kept(swarm):
     assert not declare(swarm)["changed"]
     assert declare(swarm, labels={"a": "b"}, placement={"constraints": ["node.role==manager"]})["reset"] == []
     spec = read_spec(swarm)
-    assert _declared_options.write(spec, None)["Labels"] == {"a": "b", _maintenance.PIN_LABEL: node.id}
+    assert declared_options.write(spec, None)["Labels"] == {"a": "b", _maintenance.PIN_LABEL: node.id}
     assert spec["TaskTemplate"]["Placement"]["Constraints"] == ["node.role==manager", f"node.id=={node.id}"]
 
 
 @pytest.mark.parametrize("restrict", [lambda s: specs.park(s, "1"), lambda s: specs.pin(s, "ab", "abc", 2)])
 def test_restrictions_of_a_migration_are_kept(restrict):
     params = {"image": "web:1", "labels": {}}
-    stated = _service.assignments(params, dict.fromkeys(("networks", "secrets", "configs")))
-    spec = restrict(_compare.apply(_service.new_spec("web", params), stated))
+    stated = service_fields.list_assignments(ServiceSettings(**params))
+    spec = restrict(assignments.apply(service_fields.make_base("web", None), stated))
     spec["Labels"][handover.LABEL] = "all"
-    wanted, reset = _exclusive.complete(stated, spec, {}, keeps_count=False)
-    assert (_compare.difference(spec, wanted), reset) == ([], [])
+    wanted, reset = exclusive.complete(stated, spec, {}, keeps_count=False)
+    assert (assignments.difference(spec, wanted), reset) == ([], [])
 
 
 def test_count_is_kept_only_on_request_or_while_autoscaled(swarm):
@@ -276,25 +276,6 @@ def test_stack_follows_external_secrets_unless_it_declines(swarm):
     assert (list_users(swarm), deploy(swarm)["changed"]) == ({"shop_web": 2}, False)
 
 
-@pytest.mark.parametrize("module", [_service_module.ServiceModule, _stack_module.StackModule])
-def test_check_mode_predicts_a_renewed_version(swarm, monkeypatch, module):
-    def apply(**options):
-        if module is _stack_module.StackModule:
-            return deploy(swarm, **options)
-        return declare(swarm, secrets=KEY, **options)
-
-    store_key(swarm, "first")
-    apply()
-    with monkeypatch.context() as patch:
-        run = module.run
-        patch.setattr(module, "run", lambda self: self.renewed.add(("secret", "key")) or run(self))
-        predicted = apply(check=True)
-    store_key(swarm, "second")
-    result = apply()
-    assert result["changed"]
-    assert [predicted[key] for key in ("changes", "diff")] == [result[key] for key in ("changes", "diff")]
-
-
 @pytest.mark.parametrize("kind", ["secret", "config"])
 def test_task_that_names_a_content_gives_its_service_the_current_one(swarm, kind):
     def store(data):
@@ -331,7 +312,9 @@ def test_omitted_option_needs_a_choice_before_any_change(swarm):
 
 def test_what_was_set_by_hand_counts_once_a_task_states_it(swarm):
     swarm.declare("web:1")
-    update(swarm, lambda spec: _compare.apply(spec, [_compare.Assignment(("Labels", "team"), "a")]))
+    update(
+        swarm, lambda spec: assignments.apply(spec, [assignments.FieldAssignment(("Labels", "team"), "a")])
+    )
     tasks = list_tasks(swarm)
     assert swarm.declare("web:1").get("msg") is None
     assert [swarm.declare("web:1", labels={"team": "a"})["changed"] for _ in range(2)] == [True, False]
@@ -352,29 +335,31 @@ def test_job_without_a_record_stays_done_and_keeps_no_option_silently(swarm):
     assert "omits env, mode, which the service has" in swarm.declare("brief:1")["msg"]
     result = swarm.declare("brief:1", env={"A": "2"}, exclusive=False)
     assert result["diff"]["prepared"] == "job web runs again"
-    assert _declared_options.read(read_spec(swarm)) is None
+    assert declared_options.read(read_spec(swarm)) is None
 
 
 def test_service_of_a_stack_gets_no_record(swarm):
     swarm.deploy({"web": "web:1"})
     declare(swarm, "web:2", name="shop_web")
-    assert _declared_options.read(read_spec(swarm, "shop_web")) is None
+    assert declared_options.read(read_spec(swarm, "shop_web")) is None
 
 
 def test_every_option_has_its_field():
-    individual = {name.partition(".")[0] for name in _declared_options.OPTIONS.values() if "." in name}
+    individual = {name.partition(".")[0] for name in declared_options.OPTIONS.values() if "." in name}
     names = {
         f"{name}.{part}" if part else name
         for name, option in _service_options.SPEC.items()
         for part in (option["options"] if name in individual else [""])
     }
-    assert names ^ set(_declared_options.OPTIONS.values()) == {"image", "mode", "env_files"}
-    for path, name in _declared_options.OPTIONS.items():
+    assert names ^ set(declared_options.OPTIONS.values()) == {"image", "mode", "env_files"}
+    for path, name in declared_options.OPTIONS.items():
         parent, _, part = name.rpartition(".")
         if value := SAMPLES.get(part):
             params = {parent: {part: value}} if parent else {name: value}
             params["mode"] = "replicated-job" if "ReplicatedJob" in path else "replicated"
-            assert [one.path for one in _service.assignments(params, {"networks": {}})] == [path]
+            assert [
+                one.path for one in service_fields.list_assignments(msgspec.convert(params, ServiceSettings))
+            ] == [path]
 
 
 def test_config_has_a_diff_by_lines(swarm):

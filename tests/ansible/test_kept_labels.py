@@ -1,10 +1,13 @@
 """An option that replaces labels keeps those that a stack, a maintenance or a migration has written."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _content_versions, _kept_labels, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _maintenance, _upgrade
 
 from swarm_agent.core.objects.labels.declarations import BOOKKEEPING
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, STEP_LABEL
+from swarm_agent.declarations import kept_labels
+from swarm_agent.declarations.declared_options import DECLARED_LABEL
+from swarm_agent.shared.version_labels import FOLLOWS_LABEL
 from tests.ansible import test_outcomes
 from tests.ansible.test_exclusive import call, list_tasks, read_spec, update
 
@@ -63,7 +66,7 @@ def test_settings_of_a_stack_are_not_dropped_by_the_way(swarm):
 def test_service_keeps_the_records_of_other_tools(swarm, exclusive):
     swarm.declare("web:1")
     (node,) = swarm.cluster.store.nodes.all()
-    records, pin = {_kept_labels.PIN_LABEL: node.id, STEP_LABEL: "api"}, f"node.id=={node.id}"
+    records, pin = {_maintenance.PIN_LABEL: node.id, STEP_LABEL: "api"}, f"node.id=={node.id}"
 
     def record(spec):
         template = spec["TaskTemplate"] | {"Placement": {"Constraints": [pin]}}
@@ -72,13 +75,13 @@ def test_service_keeps_the_records_of_other_tools(swarm, exclusive):
     update(swarm, record)
     swarm.declare("web:1", exclusive=exclusive, labels=TEAM, placement={"constraints": []})
     spec = read_spec(swarm)
-    spec["Labels"].pop(_content_versions.DECLARED_LABEL, None)
+    spec["Labels"].pop(DECLARED_LABEL, None)
     assert (spec["Labels"], spec["TaskTemplate"]["Placement"]["Constraints"]) == (records | TEAM, [pin])
 
 
 def test_every_bookkeeping_label_is_kept_or_written_by_the_module():
-    own = {_content_versions.DECLARED_LABEL, _content_versions.FOLLOWS_LABEL}
-    assert BOOKKEEPING.keys() - own == _kept_labels.select(dict.fromkeys(BOOKKEEPING, "")).keys()
+    own = {DECLARED_LABEL, FOLLOWS_LABEL}
+    assert BOOKKEEPING.keys() - own == kept_labels.select(dict.fromkeys(BOOKKEEPING, "")).keys()
 
 
 @pytest.mark.parametrize(

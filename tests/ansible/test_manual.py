@@ -12,6 +12,7 @@ from pathlib import Path
 from unittest import mock
 
 import jinja2
+import msgspec
 import pytest
 import yaml
 from ansible.module_utils.basic import AnsibleModule
@@ -32,6 +33,8 @@ from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPoli
 from swarm_agent.core.objects.stored.records import Network
 from swarm_agent.core.store import PendingView, Store
 from swarm_agent.data.failover import stack_standbys
+from swarm_agent.declarations.options import ServiceSettings
+from swarm_agent.declarations.service_fields import build_spec, list_assignments, make_base
 from swarm_agent.stacks.compose.sources import FilesNeeded, Sources
 from swarm_agent.stacks.compose.stack import read_stack
 from tests.lib import manual
@@ -79,12 +82,20 @@ def check_compose(text):
         check_service(spec)
 
 
+def check_options(params):
+    settings = msgspec.convert(
+        {name: params.get(name) for name in ServiceSettings.__struct_fields__}, ServiceSettings
+    )
+    spec = build_spec(make_base(params["name"], settings.mode), list_assignments(settings))
+    check_service(normalise(spec, ServiceSpec))
+
+
 def check_lists(lists):
     entries, problems = _workload_entries.parse_lists(lists)
     assert not problems
     for entry in entries:
         if entry.kind == "service" and not entry.is_absent:
-            check_service(normalise(_workload_entries._build_spec(entry.params), ServiceSpec))
+            check_options(entry.params)
 
 
 def check_variables(variables):
@@ -129,7 +140,7 @@ def check_task(name, options):
     if name == "swarm_workloads":
         check_lists(options)
     elif name == "swarm_service" and params["image"]:
-        check_service(normalise(_workload_entries._build_spec(params), ServiceSpec))
+        check_options(params)
     elif name == "swarm_stack":
         for inline in (one for one in params["compose"] or () if isinstance(one, dict)):
             check_compose(yaml.safe_dump(inline))

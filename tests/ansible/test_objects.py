@@ -122,6 +122,19 @@ def test_check_mode_refuses_what_a_run_refuses(
     play(tmp_path, story)
 
 
+def test_failed_replacement_of_a_network_reports_its_removal(tmp_path, capsys):
+    async def story(home):
+        modules = Modules(home, capsys)
+        await modules.run("swarm_network", name="back")
+        result = await modules.run(
+            "swarm_network", name="back", ipam_config=[{"subnet": "10.9.0.0/30"}], force=True
+        )
+        assert (result["failed"], result["changed"]) == (True, True)
+        assert "was removed, but could not be created again" in result["msg"]
+
+    play(tmp_path, story)
+
+
 def test_a_service_is_replaced_only_by_one_that_the_swarm_accepts(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

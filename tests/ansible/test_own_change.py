@@ -89,22 +89,12 @@ def test_rotation_succeeds_only_with_its_own_root(run, root, superseded):
     assert result.get("failed", False) == ("was superseded" in result.get("msg", "")) == superseded
 
 
-def test_failed_replacement_of_a_network_reports_its_removal(run):
-    responses = {
-        "GET /networks/back": [{"Id": "id", "Name": "back"}],
-        "DELETE /networks/id": [None],
-        "POST /networks/create": [ApiError("pool overlaps", 403)],
-    }
-    result = run("swarm_network", responses, name="back", internal=True, force=True)
-    assert (result["failed"], result["changed"]) == (True, True)
-    assert "was removed, but could not be created again: pool overlaps" in result["msg"]
-
-
 @pytest.mark.parametrize(("state", "failed"), [("down", False), ("ready", True)])
 def test_removal_of_a_service_does_not_wait_for_a_node_that_is_down(run, state, failed):
     responses = {
-        "GET /services": [[{"ID": "id", "Spec": {"Name": "web"}}]],
-        "DELETE /services/id": [None],
+        "POST /swarm-agent/declare/service": [
+            {"Result": {"service": {}}, "Warnings": [], "Change": {"id": "id"}}
+        ],
         "GET /nodes": [[make_node(state=state)]],
         "GET /tasks": [[{"ServiceID": "id", "NodeID": "n1", "Status": {"State": "running"}}]],
     }

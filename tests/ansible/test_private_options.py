@@ -14,7 +14,7 @@ from tests.lib.ansible_modules import COLLECTIONS
 
 PLUGINS = Path(COLLECTIONS, "ansible_collections/swarm/cluster/plugins")
 MODULES = [file.stem for file in sorted(PLUGINS.glob("modules/*.py")) if "def main(" in file.read_text()]
-MODULES += ["swarm_config", "swarm_config_info", "swarm_secret", "swarm_secret_info"]
+MODULES += ["swarm_config_info", "swarm_secret_info"]
 NAMES = {
     "name",
     "image",
@@ -56,7 +56,10 @@ def create_module(name, options):
 
 
 def test_every_module_on_a_host_is_covered():
-    others = {file.stem for file in PLUGINS.glob("modules/*.py")} - set(MODULES)
+    others = {file.stem for file in PLUGINS.glob("modules/*.py")} - {
+        *MODULES,
+        "swarm_launcher",
+    }  # logs nothing
     assert [name for name in others if "\nif __name__" in (PLUGINS / f"modules/{name}.py").read_text()] == []
 
 

@@ -114,3 +114,13 @@ def test_header_spares_the_request_for_the_level(run):
 @pytest.mark.parametrize("command", ["versions", "swarm_volume_backup"])
 def test_what_precedes_an_upgrade_reaches_the_first_release(run, command):
     assert run(describe_manager(1), command)[0] == ""
+
+
+@pytest.mark.parametrize("kind", ["service", "secret", "config", "network"])
+@pytest.mark.parametrize("check", [False, True])
+def test_module_that_only_asks_refuses_the_previous_release(run, kind, check):
+    header = ((release_check.HEADER, str(features.PREVIOUS - 1)),)
+    error, _requests = run(
+        describe_manager(features.PREVIOUS), f"swarm_{kind}", header, name="a", check=check
+    )
+    assert UPGRADE in error

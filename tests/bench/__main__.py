@@ -14,6 +14,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench encryption`` measures what the encryption between nodes costs (``encryption``).
 ``./run bench scale`` compares thirty hosts, and one with 200 tasks (``scale``).
 ``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
+``./run bench task`` compares the cost of an Ansible task with that of community.docker (``task``).
 """
 
 from __future__ import annotations
@@ -50,6 +51,7 @@ from tests.bench import (
     scheduler,
     silent,
     streams,
+    task,
     usage,
     volumes,
 )
@@ -297,6 +299,7 @@ def main() -> None:
         "https": https.main,
         "encryption": encryption.main,
         "streams": streams.main,
+        "task": task.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:
         alone(sys.argv[2:])

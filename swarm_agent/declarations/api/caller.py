@@ -31,7 +31,7 @@ _DERIVED_KEYS: Final = 4  # the first write that commits is among these
 _LOGIN: Final = "X-Registry-Auth"
 
 
-class RequestRefused(Exception):
+class CallRefused(Exception):
     """The error response to one of the requests."""
 
     def __init__(self, status: int, body: Json) -> None:
@@ -40,8 +40,10 @@ class RequestRefused(Exception):
         self.cause = api_errors.read_api_error(body)
 
     @classmethod
-    def of(cls, error: SwarmError) -> RequestRefused:
-        return cls(error.http_status, msgspec.json.decode(error_response(error).body))
+    def of(cls, error: SwarmError, option: str = "") -> CallRefused:
+        """``option``: the one at fault, which the message already names."""
+        body = msgspec.json.decode(error_response(error).body)
+        return cls(error.http_status, body | ({"option": option} if option else {}))
 
     @property
     def is_in_use(self) -> bool:
@@ -83,7 +85,7 @@ class CallerApi:
         """Like ``get``, but return None if there is no such object."""
         try:
             return await self.get(path, query)
-        except RequestRefused as error:
+        except CallRefused as error:
             if error.status != 404:
                 raise
             return None
@@ -106,18 +108,12 @@ class CallerApi:
         self.notices += response.get("Notices") or ()
         return response
 
-    async def remove(self, path: str, query: Json | None = None) -> bool:
-        """Remove an object, and return whether it is gone. In check mode, one that is in use stays."""
+    async def remove(self, path: str, query: Json | None = None) -> None:
         try:
             await self.write("DELETE", path, query)
-        except RequestRefused as error:
-            if self.is_check and error.is_in_use:
-                hint = "the removal succeeds only if an earlier task removes what uses this object"
-                self.warnings.append(f"{hint}: {error}")
-                return False
+        except CallRefused as error:
             if error.status != 404:  # else another client has removed it just now
                 raise
-        return True
 
     def _list_login(self, is_needed: bool) -> dict[str, str]:
         return {_LOGIN: self._request.header(_LOGIN)} if is_needed and self.has_login else {}
@@ -131,23 +127,23 @@ class CallerApi:
             try:
                 return _decode(await self._request.forward(method, target, data, headers))
             except SwarmError as error:
-                refusal = RequestRefused.of(error)
-            except RequestRefused as error:
+                refusal = CallRefused.of(error)
+            except CallRefused as error:
                 refusal = error
             if refusal.cause == api_errors.OUTCOME_UNKNOWN and write_keys.KEY_HEADER in headers:
                 self._may_have_written = True
             elif refusal.cause != api_errors.NO_LEADER or not self._may_have_written:
                 raise refusal
             if loop.time() >= deadline:
-                raise RequestRefused(refusal.status, refusal.body | {"cause": api_errors.OUTCOME_UNKNOWN})
+                raise CallRefused(refusal.status, refusal.body | {"cause": api_errors.OUTCOME_UNKNOWN})
             await asyncio.sleep(PAUSE_S)
 
 
 def _decode(response: Response) -> Any:
-    """Raises RequestRefused, and NoLeader for a response that may be out of date."""
+    """Raises CallRefused, and NoLeader for a response that may be out of date."""
     if any(name == STALE_HEADER for name, _value in response.headers):
         raise NoLeader
     body = msgspec.json.decode(response.body) if response.body.strip() else None
     if response.status >= 400:
-        raise RequestRefused(response.status, body or {"message": f"status {response.status}"})
+        raise CallRefused(response.status, body or {"message": f"status {response.status}"})
     return body

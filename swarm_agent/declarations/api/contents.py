@@ -19,7 +19,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import Request, Response
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.declarations import kept_labels, outdated_services
-from swarm_agent.declarations.api.caller import CallerApi, RequestRefused, build_path
+from swarm_agent.declarations.api.caller import CallerApi, CallRefused, build_path
 from swarm_agent.declarations.api.serving import DeclarationRequest, DeclaredView, respond
 from swarm_agent.declarations.options import ContentOptions
 from swarm_agent.shared.option_values import Invalid, text_map
@@ -115,9 +115,8 @@ class _Contents:
                 f"cannot be changed: {self._kind} {name} has {driver or 'none'}. Remove it first "
                 "(state: absent), or set force and data",
             )
-        if await self._api.remove(self._locate(stored)):
-            return await self._create(name, kept | (labels or {}))
-        return _Change(name, number=1, changes=[self._kind])
+        await self._api.remove(self._locate(stored))
+        return await self._create(name, kept | (labels or {}))
 
     async def _create(self, name: str, labels: Json) -> _Change:
         options = self._options
@@ -205,7 +204,7 @@ class _Contents:
             return False
         try:
             await self._api.write("DELETE", self._locate(row))
-        except RequestRefused as error:
+        except CallRefused as error:
             if not error.is_in_use:
                 raise
             return False

@@ -10,12 +10,12 @@ from urllib.parse import quote
 
 import msgspec
 
+from swarm_agent.core.objects.errors import Conflict, InvalidSpec
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.declarations.api.caller import CallerApi, RequestRefused, build_path
+from swarm_agent.declarations.api.caller import CallerApi, CallRefused, build_path
 from swarm_agent.declarations.options import ServiceOptions
 from swarm_agent.declarations.service_fields import list_networks
 from swarm_agent.shared.image_names import strip_digest
-from swarm_agent.shared.option_values import Invalid
 from swarm_agent.shared.version_labels import CurrentVersions, Reference, format_versions_path
 
 REGISTRY_S: Final = 40.0  # within a client's default timeout
@@ -44,7 +44,8 @@ async def fetch_ids(api: CallerApi, options: ServiceOptions) -> tuple[dict[str, 
         elif api.is_check:
             missing.append(f"{kind} {name}")
         else:
-            raise Invalid(option, f"the swarm has no {kind} {name}; create it first (swarm_{kind})")
+            problem = InvalidSpec(f"{option}: the swarm has no {kind} {name}; create it first (swarm_{kind})")
+            raise CallRefused.of(problem.with_conflicts(Conflict("missing", kind, name)), option)
     return ids, missing
 
 
@@ -68,7 +69,7 @@ async def resolve_image(api: CallerApi, image: str) -> str:
     try:
         async with asyncio.timeout(REGISTRY_S):
             found = await api.get(f"/distribution/{quote(image, safe='/:')}/json", with_login=True)
-    except (RequestRefused, TimeoutError) as error:
+    except (CallRefused, TimeoutError) as error:
         cause = str(error) or f"no response within {REGISTRY_S:.0f} s"
         api.warnings.append(
             f"could not get the digest of image {image} from its registry, so each node will resolve the tag "

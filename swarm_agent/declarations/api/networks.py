@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import Request, Response
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.declarations import kept_labels
-from swarm_agent.declarations.api.caller import CallerApi, RequestRefused, build_path
-from swarm_agent.declarations.api.serving import DeclarationRequest, DeclaredView, find_option, respond
+from swarm_agent.declarations.api.caller import CallerApi, CallRefused, build_path
+from swarm_agent.declarations.api.serving import DeclarationRequest, DeclaredView, respond
 from swarm_agent.declarations.network_fields import diff_replacement, list_assignments
 from swarm_agent.declarations.options import NetworkOptions
-from swarm_agent.shared.assignments import Assignment, apply, diff, difference
+from swarm_agent.shared.assignments import FieldAssignment, apply, diff, difference, find_option
 from swarm_agent.shared.option_values import Invalid
 
 _OF_SWARM = {"scope": "swarm"}
@@ -27,8 +27,8 @@ async def serve(backend: Reader, request: Request) -> Response:
 
 
 def _name_option(declaration: NetworkDeclaration, field: str) -> str:
-    given = asdict(declaration.options)
-    return find_option(field, given, lambda some: list_assignments(NetworkOptions(**{"name": ""} | some)))
+    given, blank = asdict(declaration.options), NetworkOptions(name="")
+    return find_option(field, given, lambda some: list_assignments(replace(blank, **some)))
 
 
 async def _declare(api: CallerApi, declaration: NetworkDeclaration) -> DeclaredView:
@@ -66,7 +66,7 @@ async def _converge(api: CallerApi, options: NetworkOptions) -> Json:
     }
 
 
-def _build_spec(name: str, wanted: list[Assignment]) -> Json:
+def _build_spec(name: str, wanted: list[FieldAssignment]) -> Json:
     return apply({"Name": name, "Driver": "overlay", "Scope": "swarm"}, wanted)
 
 
@@ -86,14 +86,13 @@ async def _create(api: CallerApi, spec: Json) -> Json:
 
 
 async def _replace(api: CallerApi, stored: Json, spec: Json) -> Json:
-    if not await api.remove(build_path("/networks", stored["Id"])):
-        return {}
+    await api.remove(build_path("/networks", stored["Id"]))
     try:
         return await _create(api, spec)
-    except RequestRefused as error:
+    except CallRefused as error:
         if api.is_check:
             raise
         message = f"the network was removed, but could not be created again: {error}"
-        raise RequestRefused(
+        raise CallRefused(
             error.status, {"message": message, "cause": error.cause, "changed": True}
         ) from error

@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 from typing import Final
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from swarm_agent.access.identities.request_limits import check_spec
 from swarm_agent.core.api.backend import Reader
@@ -18,13 +18,13 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.store import View
 from swarm_agent.declarations import declared_options, filled_values, kept_labels, service_changes
 from swarm_agent.declarations.api import lookups, repairs
-from swarm_agent.declarations.api.caller import CallerApi, RequestRefused, build_path
-from swarm_agent.declarations.api.serving import DeclarationRequest, DeclaredView, find_option, respond
+from swarm_agent.declarations.api.caller import CallerApi, CallRefused, build_path
+from swarm_agent.declarations.api.serving import DeclarationRequest, DeclaredView, respond
 from swarm_agent.declarations.options import ServiceOptions, ServiceSettings
 from swarm_agent.declarations.service_changes import NamedObjects, WantedSpec, describe_change
 from swarm_agent.declarations.service_fields import LABELS, build_spec, get_mode, list_assignments, make_base
 from swarm_agent.shared import hidden_values, version_labels
-from swarm_agent.shared.assignments import Assignment, apply, diff, readable
+from swarm_agent.shared.assignments import FieldAssignment, apply, diff, find_option, readable
 from swarm_agent.shared.option_values import Invalid
 from swarm_agent.stacks.planning import expected_volumes
 from swarm_agent.stacks.planning.successors import check_successors
@@ -43,17 +43,14 @@ async def serve(backend: Reader, request: Request) -> Response:
 
 
 def _name_option(declaration: ServiceDeclaration, field: str) -> str:
-    options = declaration.options
-    given = {
-        name: value for name, value in asdict(options).items() if name in ServiceSettings.__struct_fields__
-    }
-    return find_option(
-        field, given, lambda some: list_assignments(ServiceSettings(**some | {"mode": options.mode}))
-    )
+    options, blank = declaration.options, ServiceSettings(mode=declaration.options.mode)
+    given = {name: getattr(options, name) for name in ServiceSettings.__struct_fields__}
+    return find_option(field, given, lambda some: list_assignments(replace(blank, **some)))
 
 
 async def _declare(view: View, api: CallerApi, declaration: ServiceDeclaration) -> DeclaredView:
-    options = service_changes.check_options(declaration.options)
+    options = declaration.options
+    service_changes.check_options(options)
     if api.is_repeated:
         options = replace(options, force_update=False)
     stored = await lookups.find_service(api, options.name)
@@ -89,7 +86,7 @@ async def _converge(
         return await task.create(view, None)
     if options.image is not None and options.exclusive is None:
         await task.check_omitted(stored["Spec"])
-    if options.mode in (None, mode := get_mode(stored["Spec"])):
+    if task.options.mode in (None, mode := get_mode(stored["Spec"])):
         return await task.update(stored)
     if not options.recreate:
         raise Invalid(
@@ -108,7 +105,8 @@ class _Task:
     def __init__(
         self, api: CallerApi, options: ServiceOptions, named: NamedObjects, missing: list[str]
     ) -> None:
-        self._api, self._options, self._named, self._missing = api, options, named, missing
+        self._api, self._named, self._missing = api, named, missing
+        self.options = service_changes.make_exclusive(options) if options.exclusive else options
         self._stated = declared_options.list_stated(options)
 
     @classmethod
@@ -129,7 +127,8 @@ class _Task:
                 named.ids, named.versions, await lookups.resolve_image(self._api, options.image or "")
             )
         stated = kept_labels.keep_stack(service_changes.list_stated(options, named, before), replaced or {})
-        stated, record = kept_labels.keep(stated, before), {}
+        stated = kept_labels.keep(stated, before)
+        record: Json = {}
         if is_new or filled_values.has_any(before):
             whole = service_changes.complete(stated, options, named, before).assignments
             after = build_spec(before, whole if options.exclusive else stated)
@@ -146,7 +145,7 @@ class _Task:
         omitted = declared_options.list_effective(before, {}) - self._stated
         if not (omitted := declared_options.select_declared(omitted, declared)):
             return
-        whole = service_changes.make_exclusive(self._options)
+        whole = service_changes.make_exclusive(self.options)
         whole = replace(
             whole, resolve_image="never", mode=get_mode(before), replicas=None, max_concurrent=None
         )
@@ -155,7 +154,7 @@ class _Task:
             raise declared_options.build_refusal(omitted, declared)
 
     async def create(self, view: View, old: Json | None) -> tuple[Json, Json]:
-        options, replaced = self._options, declared_options.write(old["Spec"], None) if old else {}
+        options, replaced = self.options, declared_options.write(old["Spec"], None) if old else {}
         base = make_base(options.name, options.mode)
         wanted = await self.build(options, base, replaced)
         spec = build_spec(base, wanted.assignments)
@@ -179,7 +178,7 @@ class _Task:
 
     async def update(self, stored: Json) -> tuple[Json, Json]:
         declared, before = declared_options.read(stored["Spec"]), declared_options.write(stored["Spec"], None)
-        options = replace(self._options, mode=get_mode(before))  # which decides what replicas means
+        options = replace(self.options, mode=get_mode(before))  # which decides what replicas means
         wanted = await self.build(options, before)
         unrecorded = set() if declared is None else self._stated - declared
         changed = service_changes.compare(wanted, options, self._named, before, unrecorded)
@@ -190,7 +189,7 @@ class _Task:
             # After a pin, which replaces no task, tracking begins again with the current version.
             await self._send_update(stored, version_labels.add_pins(stored["Spec"], skipped))
             stored = await self._api.get(build_path("/services", stored["ID"]))
-            changed += [Assignment((*LABELS, label), "track") for label in skipped]
+            changed += [FieldAssignment((*LABELS, label), "track") for label in skipped]
         spec, number = stored["Spec"], None
         if changed:
             spec = declared_options.write(after, declared_options.renew(declared, self._stated, options))
@@ -225,17 +224,17 @@ class _Task:
     async def _send(self, path: str, query: Json, spec: Json) -> Json:
         """Return the response, or {} in check mode if the swarm lacks an object that the service needs."""
         api, missing = self._api, self._missing
-        query = query | repairs.build_force_query(self._options) | {"startable": "1"}
+        query = query | repairs.build_force_query(self.options) | {"startable": "1"}
         try:
             if not missing:
                 return await api.write("POST", path, query, spec, with_login=True)
-        except RequestRefused as error:
+        except CallRefused as error:
             conflicts = (one for one in error.body.get("conflicts") or () if one["Reason"] == "missing")
             missing = [f"{one['Kind']} {one['Name']}" for one in conflicts if one["Kind"] in _PROVIDED]
             if not api.is_check or not missing:
                 raise
         api.warnings.append(
-            f"the swarm has no {', '.join(missing)} yet, so service {self._options.name} cannot be checked"
+            f"the swarm has no {', '.join(missing)} yet, so service {self.options.name} cannot be checked"
         )
         return {}
 

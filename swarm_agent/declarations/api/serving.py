@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 from msgspec import UNSET
@@ -16,8 +15,7 @@ from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import UNDECODABLE, InvalidSpec
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.declarations.api.caller import CallerApi, RequestRefused
-from swarm_agent.shared.assignments import Assignment
+from swarm_agent.declarations.api.caller import CallerApi, CallRefused
 from swarm_agent.shared.option_values import Invalid
 
 ATTEMPTS: Final = 5
@@ -26,7 +24,7 @@ ATTEMPTS: Final = 5
 class DeclarationRequest(
     msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True
 ):
-    """With Check, an object that is missing or in use causes only a warning. The writes are still made."""
+    """With Check, a missing object causes only a warning. The writes are still made, so use a draft."""
 
     check: bool = False
 
@@ -61,9 +59,8 @@ async def respond(
         await api.recall()
         done = await _repeat_after_races(api, lambda: declare(api, declaration))
     except Invalid as error:
-        refusal = RequestRefused.of(InvalidSpec(str(error)))
-        refusal.body["option"] = error.path
-    except RequestRefused as error:
+        refusal = CallRefused.of(InvalidSpec(str(error)), error.path)
+    except CallRefused as error:
         refusal, field = error, error.body.get("path")
         if option := field and name_option(declaration, field):
             refusal.body |= {"option": option, "message": f"{option}: {error}"}
@@ -77,12 +74,13 @@ def _decode(body: bytes, schema: type[Declaration]) -> Declaration:
     try:
         return msgspec.json.decode(body, type=schema)
     except UNDECODABLE as error:
-        problem, _at, place = str(error).partition(" - at `$")
-        option = place.rstrip("`").removeprefix(".Options").lstrip(".")
-        if unknown := re.fullmatch(r"Object contains unknown field `(.*)`", problem):
+        problem = str(error)
+        quoted = problem.split("`")[1::2]  # msgspec ends with the path, unless that is the root
+        option = quoted[-1].removeprefix("$.Options").lstrip("$.") if "`$" in problem else ""
+        if "unknown field" in problem:
             problem = "this agent does not know the option: run the playbook swarm.cluster.upgrade"
-            option = ".".join(filter(None, (option, unknown[1][:80])))
-        raise Invalid(option or "options", problem[:1].lower() + problem[1:]) from error
+            option = f"{option}.{quoted[0][:80]}".removeprefix(".")
+        raise Invalid(option or "options", problem) from error
 
 
 async def _repeat_after_races(api: CallerApi, attempt: Callable[[], Awaitable[DeclaredView]]) -> DeclaredView:
@@ -90,26 +88,9 @@ async def _repeat_after_races(api: CallerApi, attempt: Callable[[], Awaitable[De
     for _ in range(ATTEMPTS - 1):
         try:
             return await attempt()
-        except RequestRefused as error:
+        except CallRefused as error:
             if error.cause == Cause.KEY_REUSED:  # by an attempt that was still running
                 await api.recall()
             elif error.cause != Cause.OUT_OF_SEQUENCE and error.status != 409:
                 raise
     return await attempt()
-
-
-def find_option(field: str, given: Json, assign: Callable[[Json], list[Assignment]]) -> str:
-    """Return the option that a field of the spec comes from, such as ``mounts[0]``, or "".
-
-    ``assign`` returns the assignments of some of the ``given`` options.
-    """
-    for option, value in sorted(given.items()):
-        try:
-            found = [] if value is None else assign({option: value})
-        except Invalid:
-            continue
-        for one in found:
-            if field == one.field or field.startswith((f"{one.field}.", f"{one.field}[")):
-                index: Any = re.match(r"(\[\d+\])?", field[len(one.field) :])
-                return option + str(index[0])
-    return ""

@@ -3,8 +3,9 @@
 
 from __future__ import annotations
 
+from ansible_collections.swarm.cluster.plugins.plugin_utils.asking import AskingAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import DeclaringAction
 
 
-class ActionModule(DeclaringAction):
+class ActionModule(DeclaringAction, AskingAction):
     kind = "network"

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _ownership
+from ansible_collections.swarm.cluster.plugins.module_utils import _claims, _client
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner, release_shared
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
@@ -41,7 +41,7 @@ class Leftovers:
             self.gaps.append("only an admin can read the owner's record")
             self._warn(f"leftovers are neither reported nor pruned, because {self.gaps[-1]}")
             return
-        record = _ownership.read_record(self._owner, objects)
+        record = _claims.read_record(self._owner, objects)
         undeclared = self._list_undeclared(objects, record)
         if not self.gaps:
             self._sweep(release_shared(undeclared, record, self.report), record)
@@ -57,14 +57,14 @@ class Leftovers:
         declared = {
             one.key
             for kind, name, _owner in here
-            for one in _ownership.list_named(kind, name, objects, is_numbered=kind in ("secret", "config"))
+            for one in _claims.list_named(kind, name, objects, is_numbered=kind in ("secret", "config"))
         }
         return rules.list_undeclared(objects, record.owned, declared, set(record.owned.values()))
 
     def _sweep(self, undeclared: list[SwarmObject], record: Record) -> None:
         pruner, own = Pruner(self._client, self.report, is_check=self._is_check), []
         for one in undeclared:
-            playbook = record.owned[one.key].removeprefix(_ownership.SOURCE_PREFIX)
+            playbook = record.owned[one.key].removeprefix(_claims.SOURCE_PREFIX)
             if playbook == self._playbook:
                 own.append(one)
             else:

@@ -12,12 +12,13 @@ import re
 from ansible_collections.swarm.cluster.plugins.module_utils import _env_files
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import version_labels
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.assignments import FieldAssignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._drafts import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.deployments import encode_file, send_project
-from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.image_names import strip_digest
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user, warn_if_unquoted
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
@@ -106,11 +107,32 @@ def keep_digests(spec, live):
     for service in spec.get("Services") or ():
         old = known.get(service["Name"])
         if old and (old.get("Labels") or {}).get(_IMAGE_LABEL) == service["Labels"][_IMAGE_LABEL]:
-            kept = [Assignment(path, Assignment(path, None).now(old)) for path in _RESOLVED]
-            if image_name(kept[0].value) == image_name(kept[0].now(service)) and "@" not in service["Labels"][_IMAGE_LABEL]:
+            kept = [FieldAssignment(path, FieldAssignment(path, None).now(old)) for path in _RESOLVED]
+            if strip_digest(kept[0].value) == strip_digest(kept[0].now(service)) and "@" not in service["Labels"][_IMAGE_LABEL]:
                 service = apply(service, difference(service, kept))
         services.append(service)
     return dict(spec, Services=services)
+
+
+def follow_external(client, spec, live):
+    """Return a stack's spec with the version labels of its external secrets and configs. ``live``: the stored specs, by name."""
+    current, services = {}, []
+    for service in spec.get("Services") or ():
+        labels, stored = service.get("Labels") or {}, live.get(service["Name"], {})
+        for one in version_labels.list_references(service) if stored else ():
+            if one not in current and not version_labels.get_selection(labels, *one):  # its own have a label
+                current.update((one, version) for version in _list_versions(client, *one) if version["Current"])
+        services.append({**service, "Labels": {**labels, **version_labels.build_labels(service, stored, current)}})
+    return {**spec, "Services": services}
+
+
+def _list_versions(client, kind, name):
+    try:
+        return client.get(version_labels.format_versions_path(kind, name))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return []
 
 
 def _warn_about_numbers(definition, path):

@@ -52,7 +52,7 @@ def remove_misfits(given: Json, spec: Mapping[str, Json]) -> tuple[Json, list[st
         name: problem for name in spec for problem in _list_misfits(name, given.get(name), spec[name], name)
     }
     options = {name: value for name, value in given.items() if name not in errors}
-    if isinstance(options.get("env"), str) and _is_mapping(options["env"]):  # JSON, or A=1 B=2
+    if isinstance(options.get("env"), str) and is_mapping(options["env"]):  # JSON, or A=1 B=2
         options["env"] = check_type_dict(options["env"])
     return options, list(errors.values())
 
@@ -63,13 +63,13 @@ def _list_misfits(name: str, value: Any, option: Mapping[str, Any], path: str) -
         return
     if kind == "list":
         items = value.split(",") if isinstance(value, str) else value if isinstance(value, list) else [value]
-        if name in _EXAMPLES and "options" in option and not all(map(_is_mapping, items)):
+        if name in _EXAMPLES and "options" in option and not all(map(is_mapping, items)):
             yield f"{path}: must be a list of mappings; write it like [{_EXAMPLES[name]}]"
             return
         element = {**option, "type": option.get("elements", "raw")}
         for index, item in enumerate(items):
             yield from _list_misfits("", item, element, f"{path}[{index}]")
-    elif kind == "dict" and not _is_mapping(value):
+    elif kind == "dict" and not is_mapping(value):
         example = _MAPPING_EXAMPLES.get(name)
         yield f"{path}: must be a mapping" + (f"; write it like {example}" if example else "")
     elif kind == "dict":
@@ -94,7 +94,7 @@ def _judge_single(value: Any, kind: str) -> str:
     return ""
 
 
-def _is_mapping(value: Any) -> bool:
+def is_mapping(value: Any) -> bool:
     try:
         check_type_dict(value)
     except (TypeError, ValueError):

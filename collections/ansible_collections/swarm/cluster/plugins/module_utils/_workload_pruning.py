@@ -7,7 +7,6 @@ from collections.abc import Callable
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
-from ansible_collections.swarm.cluster.plugins.module_utils._numbered_contents import list_needing_stacks
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     Objects,
     Record,
@@ -22,6 +21,20 @@ def release_shared(undeclared: list[SwarmObject], record: Record, report: Report
         report.add_undeclared(one, f"the config {record.shared[one.key]} records another owner")
         del record.owned[one.key]
     return [one for one in undeclared if one.key in record.owned]
+
+
+def list_needing_stacks(client: Client, kind: str, id_: str, key: str = "Stacks") -> list[str]:
+    """Return the stacks whose last good deployment uses a secret or config.
+
+    With the ``key`` ``RollbackStacks``, it is the deployment that a rollback would choose.
+    """
+    try:
+        versions = client.get(f"/swarm-agent/{kind}s/{id_}/versions") or ()
+    except ApiError as error:
+        if error.status != 404:  # another client has removed it just now
+            raise
+        return []
+    return sorted({stack for version in versions for stack in version.get(key) or ()})
 
 
 class Pruner:

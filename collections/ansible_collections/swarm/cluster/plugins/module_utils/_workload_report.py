@@ -7,9 +7,9 @@ import re
 from collections.abc import Collection
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._content_versions import FOLLOWS_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._contents import split_diff
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.version_labels import FOLLOWS_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 

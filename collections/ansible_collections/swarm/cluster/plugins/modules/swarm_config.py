@@ -79,13 +79,3 @@ changes:
   elements: str
   sample: ["Data", "Labels"]
 """
-
-from ansible_collections.swarm.cluster.plugins.module_utils import _contents
-
-
-def main():
-    _contents.main("config")
-
-
-if __name__ == "__main__":
-    main()

@@ -48,11 +48,11 @@ configs:
   sample: [{"ID": "k55byvyv9qp3vxxh3m1tlyhdz", "Spec": {"Name": "nginx"}, "Versions": [{"Number": 1, "Current": true, "Services": []}]}]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _contents
+from ansible_collections.swarm.cluster.plugins.module_utils import _content_info
 
 
 def main():
-    _contents.info("config")
+    _content_info.main("config")
 
 
 if __name__ == "__main__":

@@ -92,7 +92,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
     _firewalls,
-    _port_addresses,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
@@ -125,7 +124,7 @@ def list_published(client: _client.Client) -> Iterator[Json]:
 def is_local(labels: dict[str, str], protocol: str, port: Json) -> bool:
     """Whether the service's labels publish the port on loopback addresses only."""
     own = []
-    for entry in labels.get(_port_addresses.LABEL, "").split(","):
+    for entry in labels.get("swarm-agent.publish.port-addresses", "").split(","):
         address, _colon, ports = entry.strip().rpartition(":")
         is_automatic = address.endswith(":")
         if address and (protocol, port.get("TargetPort" if is_automatic else "PublishedPort")) in parse(

@@ -111,7 +111,7 @@ tasks:
   version_added: 0.9.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _job_output, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _job_output, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import changes, failed_jobs, jobs
@@ -140,7 +140,7 @@ def run(module):
         return {"changed": True}
     if not found:
         raise Invalid("name", "the swarm has no service %s" % name)
-    if not _service.mode_of(found[0]["Spec"]).endswith("job"):
+    if "JobStatus" not in found[0]:
         raise Invalid("name", "service %s is not a job" % name)
     started = jobs.start_run(client, found[0]["ID"], force=module.params["force"])
     for warning in started["Warnings"]:

@@ -138,15 +138,3 @@ changes:
   elements: str
   sample: ["Internal"]
 """
-
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _outcome, _ownership
-from ansible_collections.swarm.cluster.plugins.module_utils._network_module import NetworkModule, assignments, build_argument_spec
-
-
-def main():
-    module = _ownership.OwningModule("network", _community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
-    _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
-
-
-if __name__ == "__main__":
-    main()

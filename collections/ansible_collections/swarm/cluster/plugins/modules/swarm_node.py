@@ -115,8 +115,9 @@ awaited:
 
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _kept_labels, _maintenance, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import assignments
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 LIVE = ("running", "starting", "preparing", "ready")
@@ -158,16 +159,16 @@ class NodeModule:
 
     def wanted(self, spec, labels):
         found = [
-            _compare.Assignment((key,), self.params[option])
+            assignments.FieldAssignment((key,), self.params[option])
             for option, key in (("role", "Role"), ("availability", "Availability"))
             if self.params[option] is not None
         ]
         if labels is not None:
-            kept = {*labels, *self.params["keep_labels"], *_kept_labels.OF_NODE}
+            kept = {*labels, *self.params["keep_labels"], _maintenance.AVAILABILITY_LABEL, "swarm-agent.docker-node-id"}
             gone = set(spec.get("Labels") or ()) - kept if self.params["labels_mode"] == "replace" else ()
             # A label may have an empty value, which is not the same as no label.
-            found += [_compare.Assignment(("Labels", key), value, lambda v: v) for key, value in sorted(labels.items())]
-            found += [_compare.Assignment(("Labels", key), None, lambda v: v) for key in sorted(gone)]
+            found += [assignments.FieldAssignment(("Labels", key), value, lambda v: v) for key, value in sorted(labels.items())]
+            found += [assignments.FieldAssignment(("Labels", key), None, lambda v: v) for key in sorted(gone)]
         return found
 
     def present(self, who, labels):
@@ -175,12 +176,12 @@ class NodeModule:
         if node is None:
             raise Invalid("node", "the swarm has no node %s" % who)
         before = node["Spec"]
-        changed = _compare.difference(before, self.wanted(before, labels))
-        after = _compare.apply(before, changed)
+        changed = assignments.difference(before, self.wanted(before, labels))
+        after = assignments.apply(before, changed)
         result = {
             "changed": bool(changed),
             "changes": [".".join(a.path) for a in changed],
-            "diff": _compare.diff(before, after, changed),
+            "diff": assignments.diff(before, after, changed),
             "node": dict(node, Spec=after),
         }
         if changed:

@@ -80,13 +80,3 @@ changes:
   elements: str
   sample: ["Data", "Labels"]
 """
-
-from ansible_collections.swarm.cluster.plugins.module_utils import _contents
-
-
-def main():
-    _contents.main("secret")
-
-
-if __name__ == "__main__":
-    main()

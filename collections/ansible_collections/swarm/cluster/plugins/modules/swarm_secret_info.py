@@ -48,11 +48,11 @@ secrets:
   sample: [{"ID": "k55byvyv9qp3vxxh3m1tlyhdz", "Spec": {"Name": "db-password"}, "Versions": [{"Number": 1, "Current": true, "Services": []}]}]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _contents
+from ansible_collections.swarm.cluster.plugins.module_utils import _content_info
 
 
 def main():
-    _contents.info("secret")
+    _content_info.main("secret")
 
 
 if __name__ == "__main__":

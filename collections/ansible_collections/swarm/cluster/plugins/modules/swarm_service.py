@@ -305,18 +305,3 @@ state_text:
   type: str
   sample: 3 of 3 tasks run
 """
-
-from functools import partial
-
-from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _controls, _outcome, _ownership
-from ansible_collections.swarm.cluster.plugins.module_utils._service_module import ServiceModule, assignments_of, build_argument_spec
-
-
-def main():
-    module = _ownership.OwningModule("service", _community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
-    run = partial(_controls.control_service, module) if module.params["state"] in _controls.ACTIONS else ServiceModule(module).run
-    _outcome.finish(module, "swarm_service " + module.params["name"], run, assignments_of(module.params["mode"]))
-
-
-if __name__ == "__main__":
-    main()

@@ -303,8 +303,9 @@ settings:
 import re
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _encryption, _metadata, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption, _metadata, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import assignments
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds, text_map
 
 ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "rotateManagerToken", "rotate_unlock_key": "rotateManagerUnlockKey"}
@@ -340,7 +341,7 @@ def wanted(params, labels=None):
     elif bool(params["signing_ca_cert"]) != bool(params["signing_ca_key"]):
         raise Invalid("signing_ca_key", "signing_ca_cert and signing_ca_key are required together")
     if params["autolock_managers"] is not None:
-        found.append(_compare.Assignment(("EncryptionConfig", "AutoLockManagers"), params["autolock_managers"]))
+        found.append(assignments.FieldAssignment(("EncryptionConfig", "AutoLockManagers"), params["autolock_managers"]))
     switches = {label: params[option] for option, label in SWITCHES.items() if params.get(option) is not None}
     if params.get("defaults") == "recommended" or (params.get("defaults") and RECOMMENDED in (labels or {})):
         switches[RECOMMENDED] = params["defaults"] == "recommended"
@@ -354,19 +355,19 @@ def wanted(params, labels=None):
             kept = {label: value for label, value in stated.items() if not label.startswith(TARGET)}
             stated = dict(kept, **build_target_labels(params["backup_targets"]))
         stated.update({label: str(on).lower() for label, on in switches.items()})
-        found.append(_compare.Assignment(("Labels",), dict(stated, **listed)))
+        found.append(assignments.FieldAssignment(("Labels",), dict(stated, **listed)))
     else:
-        found += [_compare.Assignment(("Labels", label), names or None) for label, names in listed.items()]
+        found += [assignments.FieldAssignment(("Labels", label), names or None) for label, names in listed.items()]
         if _encryption.LABEL in switches:  # on by default, so false is stored too
-            found.append(_compare.Assignment(("Labels", _encryption.LABEL), str(switches.pop(_encryption.LABEL)).lower()))
-        found += [_compare.Assignment(("Labels", label), "true" if on else None, as_switch) for label, on in switches.items()]
+            found.append(assignments.FieldAssignment(("Labels", _encryption.LABEL), str(switches.pop(_encryption.LABEL)).lower()))
+        found += [assignments.FieldAssignment(("Labels", label), "true" if on else None, as_switch) for label, on in switches.items()]
     if params["task_history_retention_limit"] is not None:
         if params["task_history_retention_limit"] < 0:
             raise Invalid("task_history_retention_limit", "must not be negative")
-        found.append(_compare.Assignment(("Orchestration", "TaskHistoryRetentionLimit"), params["task_history_retention_limit"], lambda value: value))
+        found.append(assignments.FieldAssignment(("Orchestration", "TaskHistoryRetentionLimit"), params["task_history_retention_limit"], lambda value: value))
     for option, path in (("dispatcher_heartbeat_period", ("Dispatcher", "HeartbeatPeriod")), ("node_cert_expiry", ("CAConfig", "NodeCertExpiry"))):
         if params[option] is not None:
-            found.append(_compare.Assignment(path, nanoseconds(params[option], option)))
+            found.append(assignments.FieldAssignment(path, nanoseconds(params[option], option)))
     return found
 
 
@@ -511,8 +512,8 @@ def apply(module):
     def step():
         swarm = client.get("/swarm")
         before = swarm["Spec"]
-        changed = _compare.difference(before, wanted(module.params, before["Labels"]))
-        after = _compare.apply(before, changed)
+        changed = assignments.difference(before, wanted(module.params, before["Labels"]))
+        after = assignments.apply(before, changed)
         root = root_changes(module.params, swarm)
         if changed or rotated or root:
             query = dict({ROTATE[option]: "true" for option in rotated}, version=swarm["Version"]["Index"])
@@ -523,7 +524,7 @@ def apply(module):
             "changed": bool(changed or rotated or root or declared),
             "changes": [".".join(a.path) for a in changed] + rotated + (["root CA"] if root else []) + declared,
             "settings": after,
-            "diff": _compare.diff(before, after, changed),
+            "diff": assignments.diff(before, after, changed),
         }
         if declared:
             result["diff"] = [result["diff"], {"prepared": "\n".join(declared)}]

@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.plugins.action import normal
-from ansible_collections.swarm.cluster.plugins.module_utils._ownership import PLAYBOOK_KEY
+from ansible_collections.swarm.cluster.plugins.module_utils._claims import PLAYBOOK_KEY
 from ansible_collections.swarm.cluster.plugins.plugin_utils.completeness import format_playbook
 
 Json = dict[str, Any]

@@ -8,10 +8,12 @@ changed.
 from __future__ import annotations
 
 import copy
+import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from .durations import duration_text
+from .option_values import Invalid
 
 Json = dict[str, Any]
 FieldPath = tuple[str, ...]
@@ -24,7 +26,7 @@ _DURATIONS = frozenset(
 )
 
 
-class Assignment:
+class FieldAssignment:
     """A path in a spec and the value wanted there, where None removes it.
 
     ``normal`` is applied to both values before they are compared.
@@ -64,12 +66,12 @@ def as_set(value: Iterable[Any] | None) -> list[str]:
     return sorted(map(str, value or ()))
 
 
-def difference(spec: Json, assignments: Iterable[Assignment]) -> list[Assignment]:
+def difference(spec: Json, assignments: Iterable[FieldAssignment]) -> list[FieldAssignment]:
     """Return the assignments that do not hold in ``spec``."""
     return [one for one in assignments if not one.holds(spec)]
 
 
-def apply(spec: Json, assignments: Iterable[Assignment]) -> Json:
+def apply(spec: Json, assignments: Iterable[FieldAssignment]) -> Json:
     """Return a copy of ``spec`` in which the assignments hold."""
     result = copy.deepcopy(spec)
     for assignment in assignments:
@@ -85,6 +87,23 @@ def apply(spec: Json, assignments: Iterable[Assignment]) -> Json:
     return result
 
 
+def find_option(field: str, given: Json, assign: Callable[[Json], list[FieldAssignment]]) -> str:
+    """Return the option that a field of the spec comes from, such as ``mounts[0]``, or "".
+
+    ``assign`` returns the assignments of some of the ``given`` options.
+    """
+    for option, value in sorted(given.items()):
+        try:
+            found = [] if value is None else assign({option: value})
+        except Invalid:
+            continue
+        for one in found:
+            if field == one.field or field.startswith((f"{one.field}.", f"{one.field}[")):
+                index: Any = re.match(r"(\[\d+\])?", field[len(one.field) :])
+                return option + str(index[0])
+    return ""
+
+
 def readable(key: str, value: Any) -> Any:
     """Return a value with its durations as text, such as 1m30s, at any depth."""
     if isinstance(value, dict):
@@ -95,11 +114,13 @@ def readable(key: str, value: Any) -> Any:
     return duration_text(value) if is_duration else value
 
 
-def diff(before: Json, after: Json, changed: list[Assignment]) -> Json:
+def diff(before: Json, after: Json, changed: list[FieldAssignment]) -> Json:
     """Return Ansible's diff of the changed fields."""
     return {"before": _select(before, changed), "after": _select(after, changed)}
 
 
-def _select(spec: Json, changed: list[Assignment]) -> Json:
+def _select(spec: Json, changed: list[FieldAssignment]) -> Json:
     values = ((one.path, one.now(spec)) for one in changed)
-    return apply({}, (Assignment(path, readable(path[-1], one)) for path, one in values if one is not None))
+    return apply(
+        {}, (FieldAssignment(path, readable(path[-1], one)) for path, one in values if one is not None)
+    )

@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from http.client import HTTPResponse
+from types import MappingProxyType
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -25,6 +26,7 @@ class ApiError(Exception):
     path = ""  # the field of a spec that was refused
     conflicts: Sequence[Json] = ()
     remedies: Sequence[Json] = ()
+    body: Mapping[str, Any] = MappingProxyType({})  # of the error response
     may_have_arrived = False  # the request was sent, and got no response
 
     def __init__(self, message: str, status: int = 0) -> None:
@@ -49,6 +51,7 @@ def read_refusal(status: int, content: bytes) -> ApiError:
         text = content[:200].decode(errors="replace").strip()
         return ApiError(f"the server responded with status {status}: {text!r}", status)
     error.cause, error.path = api_errors.read_api_error(body), body.get("path") or ""
+    error.body = body
     error.conflicts, error.remedies = body.get("conflicts") or (), body.get("remedies") or ()
     return error
 

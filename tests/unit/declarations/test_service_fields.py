@@ -1,15 +1,17 @@
-"""Options of swarm_service and the specification: for every option, stated once, again, changed, changed back."""
+"""What the options of swarm_service mean in a spec, when they are stated, repeated and changed."""
 
 from __future__ import annotations
 
-import importlib
-from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
-import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils import _compare, _service, _service_options
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+
+from swarm_agent.declarations import service_fields
+from swarm_agent.declarations.options import ServiceSettings
+from swarm_agent.shared.assignments import FieldAssignment, apply, diff, difference
+from swarm_agent.shared.image_names import strip_digest
+from swarm_agent.shared.option_values import Invalid
 
 IDS = {"networks": {"front": "n1", "back": "n2"}, "secrets": {"key": "s1"}, "configs": {"site": "c1"}}
 
@@ -146,54 +148,42 @@ VALUES: dict[str, tuple[Any, Any]] = {
 LEFT_OUT = {"mode", "max_concurrent", "env_files", "secret_env"}  # have tests of their own
 
 
-def wanted(**params: Any) -> list[_compare.Assignment]:
-    found: list[_compare.Assignment] = _service.assignments(params, IDS)
-    return found
+def wanted(**params: Any) -> list[FieldAssignment]:
+    return service_fields.list_assignments(msgspec.convert(params, ServiceSettings), IDS)
 
 
 def test_every_option_has_values_here() -> None:
-    assert set(_service_options.SPEC) == set(VALUES) | LEFT_OUT
+    assert set(ServiceSettings.__struct_fields__) == set(VALUES) | LEFT_OUT
 
 
 @pytest.mark.parametrize("option", sorted(VALUES))
 def test_stating_an_option_twice_changes_once_and_touches_nothing_else(option: str) -> None:
     one, other = VALUES[option]
-    base = _service.new_spec("web", {})
-    first = _compare.apply(base, wanted(**{option: one}))
-    assert _compare.difference(base, wanted(**{option: one})), "a stated value has to be seen as a change"
-    assert not _compare.difference(first, wanted(**{option: one}))
-    changed = _compare.difference(first, wanted(**{option: other}))
+    base = service_fields.make_base("web", None)
+    first = apply(base, wanted(**{option: one}))
+    assert difference(base, wanted(**{option: one})), "a stated value has to be seen as a change"
+    assert not difference(first, wanted(**{option: one}))
+    changed = difference(first, wanted(**{option: other}))
     assert changed
-    second = _compare.apply(first, changed)
-    assert not _compare.difference(second, wanted(**{option: other}))
-    assert not _compare.difference(_compare.apply(second, wanted(**{option: one})), wanted(**{option: one}))
+    second = apply(first, changed)
+    assert not difference(second, wanted(**{option: other}))
+    assert not difference(apply(second, wanted(**{option: one})), wanted(**{option: one}))
     for neighbour in VALUES.keys() - {option}:
-        before = _compare.apply(base, wanted(**{neighbour: VALUES[neighbour][0]}))
-        after = _compare.apply(before, wanted(**{option: one}))
-        assert not _compare.difference(after, wanted(**{neighbour: VALUES[neighbour][0]})), neighbour
+        before = apply(base, wanted(**{neighbour: VALUES[neighbour][0]}))
+        after = apply(before, wanted(**{option: one}))
+        assert not difference(after, wanted(**{neighbour: VALUES[neighbour][0]})), neighbour
 
 
 def test_nothing_stated_is_nothing_to_do() -> None:
     assert wanted() == []
-    assert wanted(**dict.fromkeys(_service_options.SPEC)) == []
-
-
-def test_documentation_and_specification_name_the_same_options() -> None:
-    fragment = importlib.import_module("ansible_collections.swarm.cluster.plugins.doc_fragments.service")
-    documented = yaml.safe_load(fragment.ModuleDocFragment.DOCUMENTATION)["options"]
-    assert set(documented) == set(_service_options.SPEC)
-    for option, spec in _service_options.SPEC.items():
-        assert documented[option]["type"] == spec["type"], option
-        assert documented[option].get("choices") == spec.get("choices"), option
-        assert set(documented[option].get("suboptions", {})) == set(spec.get("options", {})), option
 
 
 def test_a_digest_that_the_swarm_found_out_is_not_a_change() -> None:
     spec = {"TaskTemplate": {"ContainerSpec": {"Image": "registry:5000/web:latest@sha256:abc"}}}
-    assert not _compare.difference(spec, wanted(image="registry:5000/web"))
-    assert not _compare.difference(spec, wanted(image="registry:5000/web:latest"))
-    assert _compare.difference(spec, wanted(image="registry:5000/web:2"))
-    assert _compare.difference(spec, wanted(image="registry:5000/web:latest@sha256:def"))
+    assert not difference(spec, wanted(image="registry:5000/web"))
+    assert not difference(spec, wanted(image="registry:5000/web:latest"))
+    assert difference(spec, wanted(image="registry:5000/web:2"))
+    assert difference(spec, wanted(image="registry:5000/web:latest@sha256:def"))
 
 
 @pytest.mark.parametrize(
@@ -205,7 +195,7 @@ def test_a_digest_that_the_swarm_found_out_is_not_a_change() -> None:
     ],
 )
 def test_image_names(given: str, name: str) -> None:
-    assert _service.image_name(given) == name
+    assert strip_digest(given) == name
 
 
 def test_defaults_of_the_server_say_the_same_as_nothing() -> None:
@@ -213,28 +203,28 @@ def test_defaults_of_the_server_say_the_same_as_nothing() -> None:
         "update_config": {"parallelism": 1, "monitor": "5s"},
         "restart_config": {"condition": "any"},
     }
-    assert not _compare.difference({}, wanted(**params))
+    assert not difference({}, wanted(**params))
 
 
 def test_order_is_sent_exactly_if_it_is_stated() -> None:
-    assert _compare.difference({}, wanted(update_config={"order": "stop-first"}))
-    after = _service.complete({}, _compare.apply({}, wanted(update_config={"monitor": "1s"})))
+    assert difference({}, wanted(update_config={"order": "stop-first"}))
+    after = service_fields.build_spec({}, wanted(update_config={"monitor": "1s"}))
     assert "Order" not in after["UpdateConfig"]
 
 
 def test_a_policy_that_begins_with_one_key_does_not_become_all_at_once() -> None:
     before: dict[str, Any] = {}
-    after = _service.complete(before, _compare.apply(before, wanted(update_config={"monitor": "1s"})))
+    after = service_fields.build_spec(before, wanted(update_config={"monitor": "1s"}))
     assert after["UpdateConfig"]["Parallelism"] == 1
     assert after["UpdateConfig"]["Monitor"] == 10**9
-    kept = _service.complete(
-        {"UpdateConfig": {"Parallelism": 0}}, {"UpdateConfig": {"Parallelism": 0, "Monitor": 1}}
+    kept = service_fields.build_spec(
+        {"UpdateConfig": {"Parallelism": 0}}, wanted(update_config={"monitor": "1ns"})
     )
     assert kept["UpdateConfig"] == {"Parallelism": 0, "Monitor": 1}
 
 
 def test_order_of_sets_says_nothing_and_order_of_arguments_does() -> None:
-    spec = _compare.apply(
+    spec = apply(
         {},
         wanted(
             env={"B": "2", "A": "1"},
@@ -244,15 +234,15 @@ def test_order_of_sets_says_nothing_and_order_of_arguments_does() -> None:
         ),
     )
     again = wanted(env=["A=1", "B=2"], placement={"constraints": ["c == d", "a==b"]}, groups=["y", "x"])
-    assert not _compare.difference(spec, again)
-    assert _compare.difference(spec, wanted(args=["y", "x"]))
+    assert not difference(spec, again)
+    assert difference(spec, wanted(args=["y", "x"]))
 
 
 def test_a_diff_shows_the_changed_places_alone() -> None:
     before = {"Labels": {"a": "1"}, "Mode": {"Replicated": {"Replicas": 2}}}
-    changed = _compare.difference(before, wanted(replicas=3, labels={"a": "1"}))
-    after = _compare.apply(before, changed)
-    assert _compare.diff(before, after, changed) == {
+    changed = difference(before, wanted(replicas=3, labels={"a": "1"}))
+    after = apply(before, changed)
+    assert diff(before, after, changed) == {
         "before": {"Mode": {"Replicated": {"Replicas": 2}}},
         "after": {"Mode": {"Replicated": {"Replicas": 3}}},
     }
@@ -281,7 +271,6 @@ def test_a_diff_shows_the_changed_places_alone() -> None:
         ("env[1]", {"env": ["A=1", "B"]}),
         ("env.A", {"env": {"A": True}}),
         ("env", {"env": "A"}),
-        ("env_files[0]", {"env_files": ["/nowhere"]}),
         ("command", {"command": "a 'b"}),
         ("ulimits[0]", {"ulimits": ["nofile"]}),
         ("logging.driver", {"logging": {"driver": None, "options": {"tag": "a"}}}),
@@ -307,7 +296,7 @@ def test_senseless_values_are_refused_with_their_path(path: str, params: dict[st
 
 @pytest.mark.parametrize("name", ["web", "web-1", "Web_2", "web.1", "a" * 63])
 def test_names(name: str) -> None:
-    _service.check_name(name)
+    service_fields.check_name(name)
 
 
 @pytest.mark.parametrize(
@@ -315,50 +304,53 @@ def test_names(name: str) -> None:
 )
 def test_bad_names(name: str) -> None:
     with pytest.raises(Invalid):
-        _service.check_name(name)
+        service_fields.check_name(name)
 
 
 def test_a_global_service_begins_global() -> None:
-    assert _service.mode_of(_service.new_spec("web", {"mode": "global"})) == "global"
-    assert _service.mode_of(_service.new_spec("web", {})) == "replicated"
+    assert service_fields.get_mode(service_fields.make_base("web", "global")) == "global"
+    assert service_fields.get_mode(service_fields.make_base("web", None)) == "replicated"
 
 
 @pytest.mark.parametrize("kind", ["limits", "reservations"])
 @pytest.mark.parametrize(
     ("zero", "key"),
-    [({"memory": "0"}, "MemoryBytes"), ({"memory": "0M"}, "MemoryBytes"), ({"cpus": 0}, "NanoCPUs"), ({"cpus": 0.0}, "NanoCPUs")],
-)  # fmt: skip
+    [
+        ({"memory": "0"}, "MemoryBytes"),
+        ({"memory": "0M"}, "MemoryBytes"),
+        ({"cpus": 0}, "NanoCPUs"),
+        ({"cpus": 0.0}, "NanoCPUs"),
+    ],
+)
 def test_zero_takes_a_limit_or_a_reservation_away_and_leaves_the_other(
     kind: str, zero: dict[str, Any], key: str
 ) -> None:
     stated = {"cpus": 0.5, "memory": "64M"}
-    base = _compare.apply(_service.new_spec("web", {}), wanted(**{kind: stated}))
-    after = _compare.apply(base, wanted(**{kind: zero}))
+    base = apply(service_fields.make_base("web", None), wanted(**{kind: stated}))
+    after = apply(base, wanted(**{kind: zero}))
     left = after["TaskTemplate"]["Resources"][kind.capitalize()]
     assert set(left) == {"MemoryBytes", "NanoCPUs"} - {key}
-    assert _compare.difference(base, wanted(**{kind: zero})), "it has to be seen as a change"
-    assert not _compare.difference(after, wanted(**{kind: zero})), "and once only"
-    assert not _compare.difference(_service.new_spec("web", {}), wanted(**{kind: zero})), (
+    assert difference(base, wanted(**{kind: zero})), "it has to be seen as a change"
+    assert not difference(after, wanted(**{kind: zero})), "and once only"
+    assert not difference(service_fields.make_base("web", None), wanted(**{kind: zero})), (
         "none is there to begin with"
     )
 
 
 def test_jobs() -> None:
-    base = _service.new_spec("job", {"mode": "replicated-job"})
-    spec = _compare.apply(base, wanted(mode="replicated-job", replicas=5, max_concurrent=2))
+    base = service_fields.make_base("job", "replicated-job")
+    spec = apply(base, wanted(mode="replicated-job", replicas=5, max_concurrent=2))
     assert spec["Mode"] == {"ReplicatedJob": {"TotalCompletions": 5, "MaxConcurrent": 2}}
-    assert _service.mode_of(spec) == "replicated-job"
-    assert not _compare.difference(spec, wanted(mode="replicated-job", replicas=-1))
+    assert service_fields.get_mode(spec) == "replicated-job"
+    assert not difference(spec, wanted(mode="replicated-job", replicas=-1))
 
 
-def test_files_with_variables(tmp_path: Path) -> None:
-    (tmp_path / "a").write_text("# said once\nA=1\n\n  B=x=y \n")
-    (tmp_path / "b").write_text("A=2")
-    (found,) = wanted(env_files=[str(tmp_path / "a"), str(tmp_path / "b")], env={"C": "3"})
+def test_files_with_variables() -> None:
+    files = [{"path": "a", "text": "# said once\nA=1\n\n  B=x=y \n"}, {"path": "b", "text": "A=2"}]
+    (found,) = wanted(env_files=files, env={"C": "3"})
     assert found.value == ["A=2", "B=x=y ", "C=3"]
-    (tmp_path / "b").write_text("A=2\nB")
-    with pytest.raises(Invalid, match="line 2 of"):
-        wanted(env_files=[str(tmp_path / "b")])
+    with pytest.raises(Invalid, match="line 2 of b"):
+        wanted(env_files=[{"path": "b", "text": "A=2\nB"}])
 
 
 def test_commands_are_words() -> None:
@@ -368,7 +360,7 @@ def test_commands_are_words() -> None:
 
 def test_a_diff_shows_durations_as_people_write_them() -> None:
     changed = wanted(healthcheck={"interval": "1m30s"}, update_config={"delay": "10s", "parallelism": 2})
-    shown = _compare.show(_compare.apply({}, changed), changed)
+    shown = diff({}, apply({}, changed), changed)["after"]
     assert shown["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Interval"] == "1m30s"
     assert (shown["UpdateConfig"]["Delay"], shown["UpdateConfig"]["Parallelism"]) == ("10s", 2)
 
@@ -380,14 +372,5 @@ def test_a_diff_shows_durations_as_people_write_them() -> None:
 def test_autoscaled_service_keeps_its_live_count(live, stated, mode, is_changed):
     labels = {"swarm-agent.autoscale.max": "9", "swarm-agent.autoscale.mode": mode}
     before = {"Labels": labels, "Mode": {"Replicated": {"Replicas": live}}}
-    changed = _compare.difference(before, wanted(replicas=stated))
-    assert bool(_service.without_live_count(before, changed)) == is_changed
-
-
-def test_env_file_must_be_utf_8(tmp_path):
-    path = tmp_path / "a.env"
-    path.write_text("A=é\r\n", encoding="utf-8-sig")
-    assert wanted(env_files=[str(path)])[0].value == ["A=é"]
-    path.write_text("A=1", encoding="utf-16-le")
-    with pytest.raises(Invalid, match=r"a\.env.*save the file as UTF-8"):
-        wanted(env_files=[str(path)])
+    changed = difference(before, wanted(replicas=stated))
+    assert bool(service_fields.without_live_count(before, changed)) == is_changed

@@ -6,16 +6,23 @@ import pytest
 
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL, swarm_lab
+from tests.cluster.swarms import dissolved
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-services")]
 SERVER = "trap 'exit 0' TERM; touch /ready; while :; do sleep 999 & wait; done"
 
 
-@pytest.fixture(params=[{}, {1: "28"}], ids=["system", "28"])
-def lab(tmp_path, request):
-    with swarm_lab(tmp_path, (1,), engines=request.param) as found:
-        found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
+@pytest.fixture(scope="module", params=[{}, {1: "28"}], ids=["system", "28"])
+def hosts(tmp_path_factory, request):
+    with swarm_lab(tmp_path_factory.mktemp("starts"), (1,), engines=request.param) as found:
         yield found
+
+
+@pytest.fixture
+def lab(hosts):
+    with dissolved(hosts):
+        hosts[1].swarm("swarm", "init", "--advertise-addr", hosts[1].address)
+        yield hosts
 
 
 def deploy(host, **services):

@@ -664,6 +664,34 @@ def lab(
         yield Cluster(hosts, client, router)
 
 
+@contextlib.contextmanager
+def renewed(shared: Cluster) -> Iterator[Cluster]:
+    """A new swarm on the hosts of a lab with engines. Afterwards they leave it, and get a new daemon."""
+    keys = {host: host.tunnel_key for host in shared.hosts.values()}
+    encrypting = {host for host in keys if host.wireguard}
+
+    def reset(host: Host) -> None:
+        host.tunnel_key = keys[host]
+        if host.netd is None:
+            host.start_netd()
+        if host.engine is None:
+            host.start_engine()
+        if containers := host.docker("ps", "-aq").split():
+            host.docker("rm", "-f", *containers)
+        if host.daemon is None:
+            host.start_daemon()
+        host.call("leave")
+        host.kill_daemon()
+        host.space.run("conntrack", "--flush")
+        if host in encrypting:
+            host.kill_wireguard()
+            host.start_wireguard()
+        host.start_daemon()
+
+    yield Cluster(dict(shared.hosts), shared.client, shared.router)
+    side_by_side(reset, keys)
+
+
 def _wire(router: Space, port: str, space: Space, name: str, address: str, gateway: str) -> None:
     router.run(
         "ip", "link", "add", port, "type", "veth", "peer", "name", name, "netns", str(space.holder.pid)

@@ -25,6 +25,7 @@ from tests.cluster.network.lab import (
     lab,
     probe,
     probe_command,
+    renewed,
     run,
     until,
 )
@@ -35,10 +36,16 @@ SAFE_VNI, CLEAR_VNI = 4096, 4097
 HASTY = ["env", "PROBE_TIMEOUT=0.7"]
 
 
-@pytest.fixture
-def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """On each of two hosts a task ``hidden`` on an encrypted network, and a task ``plain`` on one that is not."""
+@pytest.fixture(scope="module")
+def hosts(engine_needed, tmp_path_factory):
     with lab(tmp_path_factory.mktemp("sealed"), (1, 2), prepare=Host.start_wireguard) as two:
+        yield two
+
+
+@pytest.fixture
+def cluster(hosts: Cluster) -> Iterator[Cluster]:
+    """On each of two hosts a task ``hidden`` on an encrypted network, and a task ``plain`` on one that is not."""
+    with renewed(hosts) as two:
         two.overlay("safe", SAFE_VNI, "10.0.9.0/24", encrypted=True)
         two.overlay("clear", CLEAR_VNI, "10.0.10.0/24")
         two.ports.append(("hidden", "tcp", 8080, 7000, "ingress"))

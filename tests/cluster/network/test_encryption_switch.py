@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.network.kernel import namespaces
 from swarm_agent.core.network.model.contract import VirtualIP
-from tests.cluster.network.lab import Host, Listener, Refused, lab, run, until
+from tests.cluster.network.lab import Host, Listener, Refused, lab, renewed, run, until
 
 pytestmark = [pytest.mark.engine, pytest.mark.slow]
 
@@ -65,9 +65,15 @@ class Stream(threading.Thread):
         assert self.error is None, self.target
 
 
+@pytest.fixture(scope="module")
+def hosts(engine_needed, tmp_path_factory):
+    with lab(tmp_path_factory.mktemp("switch"), (1, 2), prepare=Host.start_wireguard) as two:
+        yield two
+
+
 @pytest.mark.parametrize("link_mtu", [1500, 1340, 1280])
-def test_connections_survive_the_switch(engine_needed, tmp_path, link_mtu):
-    with lab(tmp_path, (1, 2), prepare=Host.start_wireguard) as two, ExitStack() as stack:
+def test_connections_survive_the_switch(hosts, link_mtu):
+    with renewed(hosts) as two, ExitStack() as stack:
 
         def apply(**fields):
             for number, host in two.hosts.items():

@@ -9,7 +9,7 @@ import pytest
 from swarm_agent.core.network.model.contract import VirtualIP
 from swarm_agent.core.network.state_files import HoldsEntry, StateFiles
 from swarm_agent.core.objects.underlay import Underlay
-from tests.cluster.network.lab import CLIENT, Cluster, Held, Host, lab, probe, until
+from tests.cluster.network.lab import CLIENT, Cluster, Held, Host, lab, probe, renewed, until
 
 pytestmark = pytest.mark.engine
 
@@ -24,20 +24,8 @@ def hosts(engine_needed, tmp_path_factory):
 
 @pytest.fixture
 def two(hosts):
-    """A new swarm on the shared hosts, which leave it afterwards."""
-    yield Cluster(dict(hosts.hosts), hosts.client, hosts.router)
-    for host in hosts.hosts.values():
-        for process, start in (
-            ("netd", host.start_netd),
-            ("engine", host.start_engine),
-            ("daemon", host.start_daemon),
-        ):
-            if getattr(host, process) is None:
-                start()
-        if containers := host.docker("ps", "-aq").split():
-            host.docker("rm", "-f", *containers)
-        host.call("leave")
-        host.space.run("conntrack", "--flush")
+    with renewed(hosts) as cluster:
+        yield cluster
 
 
 def web(cluster: Cluster) -> None:

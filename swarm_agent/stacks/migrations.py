@@ -8,7 +8,7 @@ For each service that the latest one changed, the first rule therefore decides:
 2. A client has changed its containers since, or has run the job again: unknown.
 3. The revision has worked, and neither its update nor its requests have failed: succeeded, because
    a later outage is not the deployment's failure.
-4. ``verdict`` finds a failure: failed. Otherwise it is pending, and the leader watches it like a new release.
+4. The judge of changes finds a failure: failed. Otherwise it is pending, like a new release.
 
 A rotated secret gives a service a new revision. That counts as the deployment's if the deployment had not
 worked before (``Service.unproven_revisions``). Otherwise the rotation may be at fault, so it is unknown.
@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator.restart import has_worked
+from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.causes.codes import Cause
@@ -35,12 +36,11 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import history, results
+from swarm_agent.stacks.deployments import history, reading, results
 from swarm_agent.stacks.deployments.failed_releases import read_sentences
 from swarm_agent.stacks.deployments.results import Results
-from swarm_agent.stacks.deployments.service_state import classify_update
+from swarm_agent.stacks.deployments.service_state import classify_update, has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import format_failure, list_changed
-from swarm_agent.stacks.deployments.verdict import MIN_MONITOR, explain_return, judge_services
 
 
 def convert_deployments(view: View, stack: Stack, now: int) -> Stack:
@@ -55,11 +55,10 @@ def convert_deployments(view: View, stack: Stack, now: int) -> Stack:
 
 def convert_awaited(view: View, stack: Stack, _now: int) -> Stack:
     """Store what the deployments from below feature level 15 waited for, as their specs and tasks show it."""
-    present = {service.spec.name or "": service for service in list_services(view, stack.id)}
 
     def convert(one: Deployment) -> Deployment:
         if one.released is None:
-            one = replace(one, released=tuple(results.list_released(view, one, present)))
+            one = replace(one, released=tuple(history.list_released(view, stack, one)))
         after = history.list_awaited(stack.id, (state.spec for state in one.services.values()))
         earlier = (state.spec for state in (one.services | one.before).values() if state)
         before = history.list_awaited(stack.id, earlier)
@@ -70,6 +69,20 @@ def convert_awaited(view: View, stack: Stack, _now: int) -> Stack:
         )
 
     return replace(stack, deployments=tuple(map(convert, stack.deployments)))
+
+
+def convert_repeated(view: View, stack: Stack, _now: int) -> Stack:
+    """Store the services that a repetition of the latest deployment awaits, if that has changed none.
+
+    Until 0.13, each poll derived them from the history.
+    """
+    if not stack.deployments:
+        return stack
+    *earlier, last = stack.deployments
+    if last.released or any(name in last.services for name in list_changed(last)):
+        return stack
+    last = replace(last, released=tuple(history.list_released(view, stack, last)))
+    return replace(stack, deployments=(*earlier, last))
 
 
 def _mark(state: DeployedService, name: str, awaited: set[str]) -> DeployedService:
@@ -135,15 +148,13 @@ def _judge(view: View, stack: Stack, service: Service, now: int) -> ServiceResul
         return pending
     own = history.list_revisions(view, service, deployed)
     if service.revision_id not in own:
-        returned = explain_return(view, stack, service, last.at, now)
-        return results.record_failure(pending, returned, now) if returned is not None else None
+        return _judge_return(view, service, replace(deployed, result=pending), now)
     is_unproven = deployed.revision_id in service.unproven_revisions
     if is_unproven and (errors := route_errors.describe_inherited(service)):
         message = format_failure(name, errors)
         return replace(pending, state=FAILED, judged_at=now, cause=Cause.ROUTE_ERRORS.value, message=message)
-    if _may_blame_rotation(view, service, own, deployed.revision_id, now) or (
-        service.job is not None and service.job.last_execution > last.at + MIN_MONITOR
-    ):
+    is_unknown = _may_blame_rotation(view, service, own, deployed.revision_id, now)
+    if is_unknown or not history.has_deployed_run(last, service):
         return None
     is_stopped = classify_update(service) == StateReason.UPDATE_FAILED
     if not (is_stopped or route_errors.describe_failure(service)) and _has_worked(
@@ -151,8 +162,26 @@ def _judge(view: View, stack: Stack, service: Service, now: int) -> ServiceResul
     ):
         worked = replace(pending, state=SUCCEEDED, judged_at=last.at, has_run_steadily=True)
         return results.note_route(worked, service)
-    verdict = judge_services(view, [service], last.at, now, now + 1)
-    return results.record_failure(pending, verdict, now) if verdict.failure else pending
+    change = reading.judge_again(
+        view, service, replace(get_change(service), opened_at=last.at, since=last.at), now
+    )
+    return (
+        results.decide(view, service, replace(deployed, result=pending), change, now)
+        if change.has_failed
+        else pending
+    )
+
+
+def _judge_return(view: View, service: Service, deployed: DeployedService, now: int) -> ServiceResult | None:
+    """Apply rule 1."""
+    pending, status, name = deployed.result, service.update_status, service.spec.name or ""
+    assert pending is not None
+    if status is not None and status.started_at >= pending.since and has_rolled_itself_back(service):
+        cause = status.cause.code or Cause.TASK_ENDED
+        return results.fail(
+            pending, format_failure(name, status.message), cause, StateReason.UPDATE_FAILED, now
+        )
+    return results.find_return(view, service, deployed, now)
 
 
 def _may_blame_rotation(view: View, service: Service, own: set[str], deployed: str, now: int) -> bool:

@@ -32,6 +32,7 @@ CONVERSIONS: tuple[RowConversion, ...] = (
     RowConversion(Stack, partial(rows.convert_stack_specs, remove_defaults)),
     RowConversion(Stack, stacks.convert_deployments),
     RowConversion(Stack, stacks.convert_awaited),
+    RowConversion(Stack, stacks.convert_repeated),
 )
 
 MIGRATIONS = ManagerMigrations(

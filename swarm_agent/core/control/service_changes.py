@@ -38,6 +38,7 @@ def open_change(before: Service | None, after: Service, now: int, kind: ChangeKi
         number=number,
         kind=(kind or _classify(before, after)).value,
         opened_at=now,
+        requested_at=now,
         first=number,
         since=now,
         revision_id=revision_id,

@@ -19,6 +19,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response, json_resp
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.remedies import get_syntax
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment
@@ -30,13 +31,14 @@ from swarm_agent.https.control import maintenance
 from swarm_agent.stacks.deployments import certificates, results, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,
+    await_retried,
     get_revision_number,
+    judge_change,
     judge_deployment,
     judge_revision,
     judge_revisions,
     judge_run,
 )
-from swarm_agent.stacks.deployments.retries import await_retried
 from swarm_agent.stacks.deployments.service_state import (
     classify_service,
     find_culprit,
@@ -54,6 +56,7 @@ MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
 _DELAYS: Final = (Cause.NOT_LISTENING, Cause.PULL_STALLED)
 # Reasons that usually end soon: nodes check a host path or a volume, or another service gets its node first.
 _WAITS: Final = ("volume", "host-path", "affinity")
+_JUDGES: Final = {"run": judge_run, "revision": judge_revision, "change": judge_change}
 _STATES: Final = {
     StateReason.UPDATING: "updating",
     StateReason.PAUSED: "paused",
@@ -66,7 +69,7 @@ _STATES: Final = {
 
 
 async def of_services(backend: Reader, request: Request) -> Response:
-    """``services``: names or ids, separated by commas. With ``revision`` or ``run``, one service and that outcome."""
+    """``services``: names or ids, separated by commas. With a number, one service and that outcome."""
     names = [name for name in request.query.get("services", "").split(",") if name]
     if not names:
         raise HttpError(
@@ -76,21 +79,17 @@ async def of_services(backend: Reader, request: Request) -> Response:
     listed = (resolve(store, Service, name) for name in dict.fromkeys(names))
     services = list({one.id: one for one in listed}.values())
     found = [progress_of(store, service, now) for service in services]
-    if (revision := request.query.get("revision")) is not None:
-        if len(services) > 1 or not re.fullmatch(r"[0-9]{1,9}", revision):
-            raise HttpError(
-                400, "the parameter revision must be a revision number, and needs exactly one service"
-            )
-        outcome = judge_revision(store, services[0], int(revision), now)
-        found[0]["Outcome"] = await describe_outcome(backend, request, outcome)
-    if (run := request.query.get("run")) is not None:
-        if len(services) > 1 or services[0].job is None or revision or not re.fullmatch(r"[0-9]{1,9}", run):
+    if asked := [name for name in _JUDGES if name in request.query]:
+        name, number = asked[0], request.query[asked[0]]
+        is_one = len(asked) == len(services) == 1 and (name != "run" or services[0].job is not None)
+        if not (is_one and re.fullmatch(r"[0-9]{1,18}", number)):
             raise HttpError(
                 400,
-                "the parameter run must be a run number, needs exactly one job, and cannot be combined with "
-                "revision",
+                f"the parameter {name} must be a {name} number, needs exactly one "
+                f"{'job' if name == 'run' else 'service'}, and cannot be combined with "
+                + " or ".join(other for other in _JUDGES if other != name),
             )
-        outcome = judge_run(store, services[0], int(run), now)
+        outcome = _offer_to_go_on(_JUDGES[name](store, services[0], int(number), now), "wait: false")
         found[0]["Outcome"] = await describe_outcome(backend, request, outcome)
     return json_response(found)
 
@@ -111,12 +110,20 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
         outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
     only_own = request.query.get("retries") == "own"
     outcome = await_retried(backend.store, name, outcome, int(match[2]), backend.now(), only_own=only_own)
+    outcome = _offer_to_go_on(outcome, "detach: true")
     if outcome.state != "pending":  # the leader may be about to store them
         stack = results.review(backend.store, stack, backend.now())
     own = [
         one for entry in stack.deployments if entry.number == int(match[1]) for one in describe_results(entry)
     ]
     return {**await describe_outcome(backend, request, outcome, int(match[2])), "Results": own}
+
+
+def _offer_to_go_on(outcome: ChangeOutcome, option: str) -> ChangeOutcome:
+    """Name the module's option with which a play passes a service that waits for a person."""
+    if not (outcome.is_blocked and get_syntax().is_ansible):
+        return outcome
+    return outcome._replace(message=f"{outcome.message}. To run the rest of the play meanwhile, set {option}")
 
 
 def describe_results(deployment: Deployment) -> list[Json]:
@@ -138,7 +145,7 @@ async def describe_outcome(
     backend: Reader, request: Request, outcome: ChangeOutcome, asked_at: int = 0
 ) -> Json:
     """``asked_at``: the time of the request for the change, if it is known."""
-    task = outcome.task
+    task = backend.store.tasks.get(outcome.task_id)
     wants_log = outcome.state != "pending" or request.query.get("log") == "1"
     store, names = backend.store, outcome.services if outcome.state == "pending" else ()
     awaited = (service for name in names for service in store.services.by("name", name.lower()))

@@ -2,8 +2,10 @@
 
 1. ``stack_draft`` applies the objects to a private view of the store.
 2. The refusals and the warnings follow from that draft.
-3. The draft becomes the next entry of the stack's history, unless it changes nothing.
-4. A deployment starts its stopped services and retries its failed ones. That adds nothing to the history.
+3. A deployment also starts its stopped services, and retries its failed ones.
+4. Each of these changes opens a record on its service.
+5. The draft becomes the next entry of the stack's history, with the numbers of those records. A start or a
+   retry alone adds no entry, so the repetitions of a broken release do not push others out of the history.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import service_rows
 from swarm_agent.core.api.leader.writes import check_policies, get_author
 from swarm_agent.core.control.changes import AcceptedRemoval, AcceptedService, DeclaredService
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import dependencies, stopping
+from swarm_agent.core.control.service_changes import get_change, open_change
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
@@ -41,6 +44,7 @@ from swarm_agent.core.objects.spec.specs import (
     StackSpec,
 )
 from swarm_agent.core.objects.spec.stack_errors import name_errors
+from swarm_agent.core.objects.stored.change_records import ChangeKind
 from swarm_agent.core.objects.stored.deployment_records import (
     SUCCEEDED,
     DeployedService,
@@ -56,7 +60,7 @@ from swarm_agent.data.findings import unsaved_data
 from swarm_agent.data.operations.stack_data import describe_data
 from swarm_agent.stacks.api import recovery_writes
 from swarm_agent.stacks.api.stack_draft import StackDraft, StackImages, draft_deployment, draft_rollback
-from swarm_agent.stacks.deployments import history, outcome, recording, retries, texts
+from swarm_agent.stacks.deployments import history, outcome, recording, texts
 from swarm_agent.stacks.deployments.restoration import StackRestoration
 from swarm_agent.stacks.planning import (
     databases,
@@ -108,24 +112,22 @@ def plan_deployment(
 
     stack = _remember(store, draft, command, (one.name for one in held), before)
     warnings += _warn_of_rollbacks(stack, draft, command)
+    state = "running" if command.rollback_on_failure else ""
+    entry = _begin_entry(backend, draft, stack, state, only=command.only)
     is_new = bool(draft.changes) or not stack.deployments
-    if is_new:
-        state = "running" if command.rollback_on_failure else ""
-        stack = _append(backend, draft, stack, state, only=command.only)
-    draft.view.put(stack)
-
-    last = stack.deployments[-1]
-    asked_at = last.at if is_new else max(backend.now(), last.at + 1)
-    change = _name_change(draft, last, asked_at, command.only)
-    retries.start_stopped(draft.view, name, wanted, draft.changes, asked_at)
-    draft.services[:] = [(draft.view.services.get(s.id) or s, revision) for s, revision in draft.services]
+    asked_at = entry.at if is_new else max(entry.at, stack.deployments[-1].at + 1)
+    _start_stopped(draft, wanted, asked_at)
     retried = _retry_unchanged(backend, draft, wanted, asked_at) if command.retry else None
+    _open_changes(store, draft, history.list_concerned(entry) if is_new else (), asked_at)
+    stack = _append(backend, draft, stack, entry) if is_new else stack
+    draft.view.put(stack)
+    last = stack.deployments[-1]
     _check_writes(backend, draft)
     return StackPlan(
         draft,
         warnings,
         number=last.number if is_new else 0,
-        change=change,
+        change=_name_change(draft, last, asked_at, command.only),
         held=sorted({one.name or "" for one in held}) if command.only else None,
         retried=retried,
         conflicts=[conflict for conflicts in shared.values() for conflict in conflicts],
@@ -156,11 +158,11 @@ def plan_rollback(
     stack = replace(
         stack, spec=replace(stack.spec, services=tuple(specs.values()), inputs=restoration.inputs)
     )
-    stack = _append(backend, draft, stack, "rollback", message)
-    draft.view.put(stack)
+    entry = _begin_entry(backend, draft, stack, "rollback", message)
+    _open_changes(backend.store, draft, history.list_concerned(entry), entry.at)
+    draft.view.put(_append(backend, draft, stack, entry))
     _check_writes(backend, draft)
-    last = stack.deployments[-1]
-    return StackPlan(draft, warnings, last.number, _name_change(draft, last, last.at))
+    return StackPlan(draft, warnings, entry.number, _name_change(draft, entry, entry.at))
 
 
 async def commit(backend: Leader, plan: StackPlan) -> bool:
@@ -321,15 +323,15 @@ def _remember(
     return replace(stack, spec=bare)
 
 
-def _append(
+def _begin_entry(
     backend: Leader,
     draft: StackDraft,
     stack: Stack,
     state: str,
     message: str = "",
     only: tuple[str, ...] = (),
-) -> Stack:
-    """Return the stack with the draft as its latest deployment."""
+) -> Deployment:
+    """Return the draft's entry of the history, still without its services."""
     store, earlier = backend.store, stack.deployments
     before: dict[str, DeployedService | None] = {}
     if state == "running":
@@ -343,15 +345,37 @@ def _append(
         at=backend.now(),
         changes=tuple(texts.format_change(c["Kind"], c["Name"], c["Action"]) for c in draft.changes),
         only=only,
-        services=history.capture(draft.view, stack.id, stack.spec),
         contents=tuple(draft.list_new_versions()),
         state=state,
         message=message,
         before=before,
         inputs=stack.spec.inputs,
     )
+    return replace(deployment, released=tuple(history.list_released(store, stack, deployment)))
+
+
+def _open_changes(store: View, draft: StackDraft, awaited: Container[str], now: int) -> None:
+    """Open the records of the services' changes, all at one time.
+
+    An awaited service that has not succeeded gets one even if it is unchanged, so its deadlines begin again.
+    """
+    for service in list_services(draft.view, draft.name):
+        stored = store.services.get(service.id)
+        if service == stored and service.spec.name not in awaited:
+            continue
+        opened = open_change(stored, service, now)
+        is_unsolved = stored and opened.change == stored.change and get_change(stored).state != SUCCEEDED
+        if is_unsolved and service.spec.name in awaited and not service.stopped_at:
+            opened = open_change(stored, service, now, ChangeKind.RETRY)
+        draft.view.put(opened)
+    draft.services[:] = [(draft.view.services.get(s.id) or s, revision) for s, revision in draft.services]
+
+
+def _append(backend: Leader, draft: StackDraft, stack: Stack, entry: Deployment) -> Stack:
+    """Return the stack with the draft as its latest deployment."""
+    entry = replace(entry, services=history.capture(draft.view, stack.id, stack.spec))
     changed = (service for service, _ in draft.services)
-    return recording.append(store, stack, history.add_origin(deployment, get_author(backend), changed))
+    return recording.append(backend.store, stack, history.add_origin(entry, get_author(backend), changed))
 
 
 def _name_change(draft: StackDraft, last: Deployment, asked_at: int, only: Collection[str] = ()) -> str:
@@ -362,6 +386,20 @@ def _name_change(draft: StackDraft, last: Deployment, asked_at: int, only: Colle
         own = (one for one in list_services(draft.view, draft.name) if one.spec.name in only)
         change += "".join(f",{s.spec.name}:{outcome.get_revision_number(draft.view, s)}" for s in own)
     return change
+
+
+def _start_stopped(draft: StackDraft, wanted: Container[str], now: int) -> None:
+    """Start the stopped services, and add that to the draft's changes. ``wanted``: names in lower case."""
+    noted = {change["Name"]: change for change in draft.changes if change["Kind"] == "service"}
+    for service in list_services(draft.view, draft.name):
+        name = service.spec.name or ""
+        if service.stopped_at and name.lower() in wanted:
+            draft.view.put(stopping.resume(service, now))
+            if name not in noted:
+                noted[name] = {"Action": "update", "Kind": "service", "Name": name, "ID": service.id}
+                noted[name] |= {"NewRevision": False, "Changes": []}
+                draft.changes.append(noted[name])
+            noted[name]["Changes"].append({"Path": "State", "Before": "stopped", "After": "running"})
 
 
 def _retry_unchanged(backend: Leader, draft: StackDraft, wanted: Container[str], now: int) -> list[Service]:

@@ -19,7 +19,7 @@ from swarm_agent.stacks.api.plans import MAX_TASKS
 from swarm_agent.stacks.api.stack_plan import StackPlan
 from swarm_agent.stacks.api.stack_writes import forecast_placements, survey_live_files
 from swarm_agent.stacks.deployments import failed_releases, history, restoration, results, targets
-from swarm_agent.stacks.deployments.verdict import DeploymentVerdict, judge
+from swarm_agent.stacks.deployments.results import DeploymentEnd
 from swarm_agent.stacks.planning.live_files import LiveFiles
 
 log = logging.getLogger(__name__)
@@ -90,46 +90,45 @@ async def _try_finish(backend: Leader, name: str) -> bool:
     stack = backend.store.stacks.get(name)
     if stack is None or not stack.is_deploying:
         return True
-    verdict = judge(backend.store, stack, backend.now())
-    if verdict.pending:
-        return True
     stack = results.review(backend.store, stack, backend.now())
-    if useless := failed_releases.explain_useless_rollback(backend.store, stack, verdict):
-        return await _end(backend, stack, verdict, useless)
-    return await (_undo if verdict.failure else _end)(backend, stack, verdict)
+    if (end := results.find_end(backend.store, stack, backend.now())) is None:
+        return True
+    if useless := failed_releases.explain_useless_rollback(backend.store, stack, end):
+        return await _end(backend, stack, end, useless)
+    return await (_undo if end.failure else _end)(backend, stack, end)
 
 
-async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bool:
+async def _undo(backend: Leader, stack: Stack, end: DeploymentEnd) -> bool:
     """Return False if somebody else changed the stack first."""
-    deployment, failure = stack.deployments[-1], verdict.failure
+    deployment, failure = stack.deployments[-1], end.failure
     log.warning("deployment %d of stack %s has failed: %s", deployment.number, stack.id, failure)
     present = {service.spec.name for service in list_services(backend.store, stack.id)}
     if not any(deployment.before.values()) and present <= deployment.before.keys():
         return await _end(
             backend,
             stack,
-            verdict,
+            end,
             "the stack has no earlier deployment, so it stays in place for inspection",
         )
     try:
         plan = restoration.plan_undo(backend.store, stack)
         if risk := restoration.describe_risk(backend.store, stack, plan):
-            return await _end(backend, stack, verdict, f"it is not rolled back, because {risk}")
+            return await _end(backend, stack, end, f"it is not rolled back, because {risk}")
         cause = decoder.reword_undone_failure(failure)
-        ended = history.end_latest(stack, "rolled back", backend.now(), cause, verdict.service)
+        ended = history.end_latest(stack, "rolled back", backend.now(), cause, end.service)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))
         rollback = stack_plan.plan_rollback(backend, ended, plan, message, is_automatic=True)
         return await stack_plan.commit(backend, rollback)
     except UserError as err:
         if err.cause_code == Cause.WORK_IN_PROGRESS:
             return True  # the deployment stays in progress, so its watcher asks again
-        return await _end(backend, stack, verdict, f"it cannot be rolled back: {err}")
+        return await _end(backend, stack, end, f"it cannot be rolled back: {err}")
 
 
-async def _end(backend: Leader, stack: Stack, verdict: DeploymentVerdict, why_it_stays: str = "") -> bool:
-    if verdict.failure:
-        message = f"{verdict.failure}; {why_it_stays}"
-        ended = history.end_latest(stack, "failed", backend.now(), message, verdict.service)
+async def _end(backend: Leader, stack: Stack, end: DeploymentEnd, why_it_stays: str = "") -> bool:
+    if end.failure:
+        message = f"{end.failure}; {why_it_stays}"
+        ended = history.end_latest(stack, "failed", backend.now(), message, end.service)
     else:
         ended = history.end_latest(stack, "succeeded", backend.now())
     return (await backend.propose((Group(f"stack/{stack.id}", (Put(ended, stack.version),)),))).accepted[0]

@@ -14,9 +14,8 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import FAILED, SUCCEEDED, Deployment, ServiceResult
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments.results import get_results
+from swarm_agent.stacks.deployments.results import DeploymentEnd, get_results
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
-from swarm_agent.stacks.deployments.verdict import DeploymentVerdict
 
 
 class FailedRelease(NamedTuple):
@@ -43,31 +42,31 @@ def follows_failed_check(view: View, service: Service) -> bool:
     return failed.cause == Cause.READY_PATH
 
 
-def explain_useless_rollback(view: View, stack: Stack, verdict: DeploymentVerdict) -> str:
+def explain_useless_rollback(view: View, stack: Stack, end: DeploymentEnd) -> str:
     """Return why undoing the running deployment would not repair the service's requests; "" if it may."""
-    name, running = verdict.service, stack.deployments[-1]
+    name, running = end.service, stack.deployments[-1]
     failed, before = _find_failed(stack, name), running.before.get(name)
     if failed is None or before is None or running.returns_to:
         return ""
     deployed = failed.deployment.services.get(name)
     if deployed is None or deployed.revision_id != before.revision_id:
         return ""
-    if not _was_still_broken(view, verdict, before.revision_id):
+    if not _was_still_broken(view, end, before.revision_id):
         return ""
     return f"it is not rolled back, because deployment {failed.deployment.number} was broken too"
 
 
-def _was_still_broken(view: View, verdict: DeploymentVerdict, revision_id: str) -> bool:
+def _was_still_broken(view: View, end: DeploymentEnd, revision_id: str) -> bool:
     """A failed release may have recovered since, or its deployment may have failed for another service."""
-    service = next(iter(view.services.by("name", verdict.service.lower())), None)
+    service = next(iter(view.services.by("name", end.service.lower())), None)
     if service is None:
         return False
-    if verdict.cause == Cause.ROUTE_ERRORS:
+    if end.cause == Cause.ROUTE_ERRORS:
         errors = route_errors.get_errors(service)
         return errors is not None and errors.broken_by == route_errors.RELEASE
     tasks = [task for task in view.tasks.by("service", service.id) if task.revision_id == revision_id]
     has_served = any(task.status.started_at for task in tasks)
-    return verdict.cause == Cause.READY_PATH and follows_failed_check(view, service) and not has_served
+    return end.cause == Cause.READY_PATH and follows_failed_check(view, service) and not has_served
 
 
 def read_sentences(deployment: Deployment) -> dict[str, ServiceResult]:

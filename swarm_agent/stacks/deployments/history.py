@@ -8,8 +8,10 @@ from collections.abc import Container, Iterable
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.revisions import canonical, revision_of, same_but_placement
+from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.labels.options import options
@@ -29,7 +31,7 @@ from swarm_agent.core.objects.stored.records import Config, Secret, Service, Sta
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import manual_maintenance
 from swarm_agent.stacks.deployments.service_state import classify_update
-from swarm_agent.stacks.deployments.texts import list_changed, list_service_changes
+from swarm_agent.stacks.deployments.texts import has_change, list_changed, list_service_changes
 
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones, besides the last good one
@@ -67,6 +69,7 @@ def _capture(view: View, service: Service, deployed: StackSpec | None) -> Deploy
         tracked=service.tracked,
         registry_auth=service.registry_auth,
         awaited=dependencies.is_awaited(view, service),
+        change=get_change(service).number,
     )
 
 
@@ -78,6 +81,50 @@ def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
             awaited = (one.service for one in options(spec.labels).depends_on if one.condition == "completed")
         found |= {own for name in awaited for own in (name.lower(), f"{stack}_{name}".lower())}
     return found
+
+
+def list_concerned(deployment: Deployment) -> list[str]:
+    """Return the services that a deployment's client awaits, and those that it has removed."""
+    return [*list_changed(deployment), *(deployment.released or ())]
+
+
+def list_released(view: View, stack: Stack, new: Deployment) -> list[str]:
+    """Return the unchanged services that a deployment's client awaits. ``view``: the store without it.
+
+    These had never run, because they waited for one that it changes. If it only removes services or changes
+    none, they are those of the release before it, because a removal may repair that.
+    """
+    changed = set(list_changed(new))
+    present = {
+        one.spec.name or "": one for one in list_services(view, stack.id) if one.spec.name not in changed
+    }
+    waiting = {
+        name: {other for one in wanted for other in meant(service, one.service)}
+        for name, service in sorted(present.items())
+        if (wanted := options(service.spec.labels).depends_on)
+        and not any(0 < t.status.started_at < new.at for t in view.tasks.by("service", service.id))
+        and service.created_at < new.at
+    }
+    released: list[str] = []
+    while found := [name for name, needs in waiting.items() if name not in changed and needs & changed]:
+        changed.update(found)
+        released += found
+    last = next(
+        (one for one in reversed(stack.deployments) if one.number < new.number and _list_kept(one)), None
+    )
+    if last is not None and new.state != "rollback" and not _list_kept(new):
+        repeated = (name for name in _list_kept(last) if name in present and name not in changed)
+        released += (name for name in repeated if has_deployed_run(last, present[name]))
+    return released
+
+
+def _list_kept(deployment: Deployment) -> list[str]:
+    return [name for name in list_changed(deployment) if not has_change(deployment, name, "remove")]
+
+
+def has_deployed_run(deployment: Deployment, service: Service) -> bool:
+    """Return False for a job that has run again since the deployment."""
+    return service.job is None or service.job.last_execution <= deployment.at + MIN_STEADY
 
 
 def list_one_time(states: States) -> set[str]:
@@ -229,9 +276,9 @@ def end(deployment: Deployment, state: str, now: int, message: str = "") -> Depl
 
 
 def end_latest(stack: Stack, state: str, now: int, message: str = "", blamed: str = "") -> Stack:
-    """``blamed``: the service that has failed. It is stored only beside results."""
+    """``blamed``: the service that has failed."""
     *earlier, last = stack.deployments
-    if blamed and any(one.result is not None for one in last.services.values()):
+    if blamed:
         last = replace(last, blamed=blamed, failure="")
     return replace(stack, deployments=(*earlier, end(last, state, now, message)))
 

@@ -1,123 +1,115 @@
-"""Reports how one client's change has ended, for the commands and modules that wait for it. Pure.
+"""Reports how one client's change has ended, by the records of the services that it awaits. Pure.
 
-A deployment concerns only the services that it changed, and those that still waited for them. The first rule
-decides:
+For each service, the first rule decides:
 
-1. The leader watches it, because it rolls back on failure: the leader's result, once a rollback is over.
-2. A later deployment or another client has changed one of these services: superseded.
-3. Their stored results; an unproven release is no failure. A service that rolls itself back is awaited, and
-   so are the others meanwhile.
-4. A success stays pending for a short time while a route's first certificate is being issued.
+1. It has rolled the change back by itself: rolled back, once that rollback has been decided.
+2. It has a later change, apart from retries and rotations, or was removed: superseded. A stop fails it.
+3. The record's state. A pending one has failed if it waits for a person (``obstacles``).
+
+A change has the worst outcome of its services. A success stays pending for a short time while a route's first
+certificate is being issued. The leader watches a deployment that rolls back on failure, and decides its end.
 
 A request that changed nothing repeats the latest deployment, so that a second try of a failed one fails too.
-One that creates or updates no service, such as a prune, likewise concerns the services of the last that did.
-These ask about the present, so ``verdict`` answers them, as it does for any change without stored results.
+It asks about the present of that deployment's services.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from swarm_agent.core.control.orchestrator import abandonment
 from swarm_agent.core.control.orchestrator.dependencies import runs_once
-from swarm_agent.core.control.orchestrator.restart import ended_at
-from swarm_agent.core.control.orchestrator.update import going
+from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.stored.change_records import ChangeKind, ServiceChange
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
-    UNPROVEN,
+    SUCCEEDED,
+    DeployedService,
     Deployment,
     ServiceResult,
 )
-from swarm_agent.core.objects.stored.records import Service, Stack, Task
+from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.stacks.deployments import certificates, history, results
-from swarm_agent.stacks.deployments.restoration import specs_differ
-from swarm_agent.stacks.deployments.service_state import classify_update, has_rolled_itself_back
-from swarm_agent.stacks.deployments.texts import has_change, list_changed
-from swarm_agent.stacks.deployments.verdict import (
-    MIN_MONITOR,
-    STOPPED,
-    DeploymentVerdict,
-    blame,
-    explain_undone,
-    judge_current_run,
-    judge_services,
-    recall,
-    was_undone,
-)
+from swarm_agent.stacks.deployments import certificates, history, obstacles, reading, results
+from swarm_agent.stacks.deployments.texts import list_changed
+
+ROLLED_BACK, SUPERSEDED = "rolled back", "superseded"
+_WORST_FIRST = (SUPERSEDED, FAILED, PENDING, ROLLED_BACK, SUCCEEDED)
 
 
 class ChangeOutcome(NamedTuple):
-    """``state``: pending, succeeded, failed, rolled back or superseded. See ``answers.OutcomeView``."""
+    """See ``answers.OutcomeView``. Until ``conclude`` has made a sentence, ``message`` is only the cause."""
 
     state: str
-    reason: StateReason
-    message: str
+    reason: str = StateReason.RUNNING
+    message: str = ""
     service: str = ""
-    task: Task | None = None
+    task_id: str = ""
     services: tuple[str, ...] = ()
     cause: str = ""
     route: str = ""
+    stuck: str = ""  # the service whose rollback has failed too
+    is_blocked: bool = False  # it has failed only because it waits for a person
 
 
 def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: int) -> ChangeOutcome:
     """``asked_at``: the request's time, which is after the deployment's if the request changed nothing."""
-    subject = f"deployment {number} of stack {stack.id}"
+    subject, latest = f"deployment {number} of stack {stack.id}", stack.deployments[-1]
     deployment = next((one for one in stack.deployments if one.number == number), None)
-    if deployment is None and number > stack.deployments[-1].number and stack.deployments[-1].at < asked_at:
-        return ChangeOutcome("pending", StateReason.NOT_APPLIED, "")  # this manager's state is behind
+    if deployment is None and number > latest.number and latest.at < asked_at:
+        return ChangeOutcome(PENDING, StateReason.NOT_APPLIED)  # this manager's state is behind
     if deployment is None or deployment.at > asked_at:  # it is no longer kept, or the stack is a new one
-        return _supersede(subject, f"deployment {stack.deployments[-1].number}")
-    present = {service.spec.name or "": service for service in list_services(view, stack.id)}
-    names = list_changed(deployment)
-    later = [one for one in stack.deployments if one.number > number]
-    is_watched = deployment.state == "running" or deployment.ended_at >= asked_at
-    if is_watched and deployment.state == "superseded":
-        outcome = _supersede(subject, f"deployment {number + 1}")
-    elif is_watched and deployment.state in ("failed", "rolled back"):
-        outcome = _report_failure(view, subject, deployment, later, present, now)
-        names += list_changed(later[0]) if deployment.state == "rolled back" else ()
-    elif deployment.state != "running" and (
-        by := _find_successor(view, stack, deployment, asked_at, present)
-    ):
-        outcome = _supersede(subject, by)
+        return conclude(subject, _supersede(f"deployment {latest.number}"))
+    names = history.list_concerned(deployment)
+    ending = deployment.state if deployment.ended_at >= asked_at else ""
+    if ending == SUPERSEDED:
+        outcome = _supersede(f"deployment {number + 1}")
+    elif ending == FAILED:
+        outcome = _recall_failure(deployment)
+    elif ending == ROLLED_BACK:
+        rollback = history.list_later(stack, deployment)[1]
+        outcome = _await_rollback(view, stack, rollback, _recall_failure(deployment), now)
+        names += list_changed(rollback)
     else:
-        repeated = _list_repeated(stack, deployment, present)
-        released = [*(deployment.released or ()), *repeated]
-        judged = released if is_watched and deployment.state == "succeeded" else [*names, *released]
-        own = [present[name] for name in judged if name in present]
-        names += released
-        if asked_at > deployment.at:
-            own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
-        outcome = judge_change(view, subject, own, (deployment.at, asked_at), now)
-        if outcome.service in repeated and _is_earlier_crash(outcome, deployment):
-            outcome = _postpone(outcome)
-        changed = (present[name] for name in names if name in present)
-        if deployment.state == "running" or (
-            outcome.state == "succeeded" and certificates.are_pending(view, changed, deployment.at, now)
+        outcomes = _follow_deployment(view, stack, deployment, asked_at, now)
+        if ending == SUCCEEDED:  # the leader has judged the services that the deployment changed
+            own = list_changed(deployment)
+            outcomes = [
+                o for o in outcomes if o.service not in own or (o.state == SUPERSEDED and not o.cause)
+            ]
+        outcome = _await_certificates(view, names, sum_up(view, outcomes), deployment.at, now)
+        if deployment.state == "running" or _awaits_history(
+            deployment, outcome, is_latest=deployment is latest
         ):
             outcome = _postpone(outcome)
-    return outcome._replace(services=tuple(dict.fromkeys(names)))
+    return conclude(subject, outcome)._replace(services=tuple(dict.fromkeys(names)))
+
+
+def judge_change(view: View, service: Service, number: int, now: int) -> ChangeOutcome:
+    """Judge the change of a service that has this number."""
+    change = get_change(service)
+    own = next((one for one in (change, change.previous) if one and reading.answers(one, number)), None)
+    subject = f"revision {_get_number(view, own.revision_id)}" if own else "the change"
+    return _conclude_service(view, service, subject, follow(view, service, number, now), now)
 
 
 def judge_revision(view: View, service: Service, number: int, now: int) -> ChangeOutcome:
-    """Judge the change that gave a service the revision with this number."""
-    name, status = service.spec.name or "", service.update_status
-    subject, current = f"revision {number} of service {name}", get_revision_number(view, service)
+    """Judge the present of the revision with this number."""
+    change, current = get_change(service), get_revision_number(view, service)
+    undone = change.previous if change.kind == ChangeKind.UNDO else None
     if current == number:
-        since = status.started_at if status is not None else _get_change_time(view, service)
-        outcome = judge_change(view, subject, [service], (since, now + 1), now)
-        if outcome.state == "succeeded" and certificates.are_pending(
-            view, [service], service.updated_at, now
-        ):
-            outcome = _postpone(outcome)
-    elif has_rolled_itself_back(service):
-        outcome = judge_change(view, subject, [service], (0, 0), now)
+        outcome = report(view, service, reading.read_present(view, service, now), now)
+    elif undone is not None and _get_number(view, undone.revision_id) == number:
+        outcome = follow(view, service, undone.number, now)
     else:
-        outcome = _supersede(subject, f"revision {current}")
-    return outcome._replace(services=(name,))
+        outcome = _supersede(f"revision {current}")
+    return _conclude_service(view, service, f"revision {number}", outcome, now)
 
 
 def judge_revisions(view: View, stack: str, numbers: dict[str, int], now: int) -> ChangeOutcome:
@@ -126,191 +118,229 @@ def judge_revisions(view: View, stack: str, numbers: dict[str, int], now: int) -
     outcomes = [
         judge_revision(view, present[name], number, now)
         if name in present
-        else _supersede(f"the deployment of {name}", "its removal")
+        else conclude(f"the deployment of {name}", _supersede("its removal"))
         for name, number in sorted(numbers.items())
     ]
-    worst = min(outcomes, key=lambda one: (one.state == "succeeded", one.state == "pending"))
-    return worst._replace(services=tuple(numbers))
+    return sum_up(view, outcomes)._replace(services=tuple(numbers))
 
 
 def judge_run(view: View, service: Service, iteration: int, now: int) -> ChangeOutcome:
     """Judge the run of a job with this number."""
-    assert service.job is not None
-    name, current = service.spec.name or "", service.job.iteration
-    subject = f"run {iteration} of job {name}"
-    if current < iteration:  # this manager's state is behind
-        outcome = ChangeOutcome("pending", StateReason.NOT_APPLIED, "")
-    elif current > iteration:
-        outcome = _supersede(subject, f"run {current}")
+    name, change = service.spec.name or "", reading.read_run(view, service, now)
+    if change.iteration < iteration:  # this manager's state is behind
+        outcome = ChangeOutcome(PENDING, StateReason.NOT_APPLIED)
+    elif change.iteration > iteration:
+        outcome = _supersede(f"run {change.iteration}")
     else:
-        outcome = _conclude(subject, judge_current_run(view, service, now))
-    return outcome._replace(services=(name,))
+        outcome = report(view, service, change, now)
+    return conclude(f"run {iteration} of job {name}", outcome)._replace(services=(name,))
+
+
+def await_retried(
+    view: View, stack: str, outcome: ChangeOutcome, asked_at: int, now: int, *, only_own: bool = False
+) -> ChangeOutcome:
+    """Keep a success pending until the request's retries have ended. ``only_own``: those of its services.
+
+    A retry that fails makes the deployment fail only if the service is a part of it, or was started by it.
+    A task that an abandoned run has left running counts as a retry.
+    """
+    for service in list_services(view, stack) if outcome.state == SUCCEEDED else ():
+        change, is_started = get_change(service), service.started_at == asked_at
+        is_part = service.spec.name in outcome.services or is_started
+        is_retried = is_started or service.retried_at == asked_at
+        if (is_retried or abandonment.is_abandoned(service)) and (is_part or not only_own):
+            own = judge_change(view, service, change.number, now)
+            if own.state == PENDING or (own.state == FAILED and is_part):
+                return own._replace(services=tuple(dict.fromkeys((*outcome.services, *own.services))))
+    return outcome
 
 
 def get_revision_number(view: View, service: Service) -> int:
-    revision = view.revisions.get(service.revision_id)
-    return revision.number if revision is not None else 0
+    return _get_number(view, service.revision_id)
 
 
-def _list_repeated(stack: Stack, deployment: Deployment, present: dict[str, Service]) -> list[str]:
-    """Return the services of the release before a deployment that has released none itself."""
-    if deployment.state == "rollback":
-        return []
-    for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
-        if names := [name for name in list_changed(one) if not has_change(one, name, "remove")]:
-            jobs = {name: present[name].job for name in names if name in present and one is not deployment}
-            return [
-                name for name, job in jobs.items() if not job or job.last_execution <= one.at + MIN_MONITOR
-            ]
-    return []
+def follow(view: View, service: Service, number: int, now: int) -> ChangeOutcome:
+    """Apply the rules above to the service's change with this number."""
+    change, name = reading.read(view, service, now), service.spec.name or ""
+    if change.number < number:  # this manager's state is behind
+        return ChangeOutcome(PENDING, StateReason.NOT_APPLIED, service=name)
+    if reading.answers(change, number):
+        return report(view, service, change, now)
+    own = change.previous if change.previous and reading.answers(change.previous, number) else None
+    if own is not None and change.kind == ChangeKind.UNDO:
+        return _combine(report(view, service, own, now), report(view, service, change, now))
+    if own is not None and change.kind == ChangeKind.STOP:
+        message = reading.describe_failure(view, service, "it was stopped")
+        stopped = ChangeOutcome(FAILED, StateReason.STOPPED, message, name, cause=Cause.REQUESTED)
+        return stopped if own.is_pending else report(view, service, own, now)
+    by = f"another update of service {name}, which is at revision {get_revision_number(view, service)}"
+    return _supersede(by)._replace(service=name)
 
 
-def _is_earlier_crash(outcome: ChangeOutcome, deployment: Deployment) -> bool:
-    """A removed service may have caused the crash loop, so the next attempt decides."""
-    is_loop = outcome.state == "failed" and outcome.reason == StateReason.CRASH_LOOP
-    return is_loop and outcome.task is not None and ended_at(outcome.task) < deployment.at
+def follow_request(view: View, service: Service, asked_at: int, now: int) -> ChangeOutcome:
+    """Follow the change that a request has opened or found. If it was decided before, judge the present."""
+    number, change = reading.find_number(service, asked_at), get_change(service)
+    if change.number == number and not change.is_pending and change.decided_at < asked_at:
+        return report(view, service, reading.read_present(view, service, now), now)
+    return follow(view, service, number, now)
 
 
-def _get_change_time(view: View, service: Service) -> int:
-    """Without an update, the revision's tasks came with it, and each must prove itself."""
-    revision = view.revisions.get(service.revision_id)
-    return revision.created_at if revision is not None else service.updated_at
+def report(view: View, service: Service, change: ServiceChange, now: int) -> ChangeOutcome:
+    """Apply rule 3."""
+    name, reason = service.spec.name or "", change.reason or StateReason.RUNNING
+    if change.has_failed:
+        message = reading.describe_failure(view, service, change.message)
+        return ChangeOutcome(FAILED, reason, message, name, change.task_id, (), change.cause, change.route)
+    if not change.is_pending or change.kind == ChangeKind.STOP:
+        return ChangeOutcome(SUCCEEDED, reason, service=name)
+    if obstacle := obstacles.find_obstacle(view, service, change, now):
+        message = reading.describe_failure(view, service, obstacle.message)
+        blocked = ChangeOutcome(FAILED, obstacle.reason, message, name, change.task_id, (), obstacle.cause)
+        return blocked._replace(is_blocked=True)
+    return ChangeOutcome(PENDING, reason, "", name, change.task_id)
 
 
-def judge_change(
-    view: View, subject: str, services: list[Service], times: tuple[int, int], now: int
-) -> ChangeOutcome:
-    """``times``: of the change, and from which on a service's own rollback undoes it."""
-    _, asked_at = times
-    undone = [one for one in services if was_undone(one, asked_at)]
-    others = [one for one in services if one not in undone]
-    verdict = _read_verdict(view, others, times, now)
-    if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
-        verdict = blame(verdict, verdict.service, verdict.obstacle)
-    if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
-        return _conclude(subject, verdict)
-    cause = explain_undone(view, undone[0], now)
-    return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
+def sum_up(view: View, outcomes: Sequence[ChangeOutcome]) -> ChangeOutcome:
+    """Return the worst outcome. Others may have failed, or wait, because of a job or a rollback."""
+    undone = [one for one in outcomes if one.state == ROLLED_BACK or one.reason == StateReason.ROLLING_BACK]
+    if undone:
+        outcomes = [one for one in outcomes if one in undone or not _waits_for_another(one)]
+
+    def rank(one: ChangeOutcome) -> tuple[object, ...]:
+        is_job = one.state == FAILED and any(runs_once(view, s) for s in _find(view, [one.service]))
+        return (
+            _WORST_FIRST.index(one.state),
+            not is_job,
+            _waits_for_another(one),
+            not one.task_id,
+            one.service,
+        )
+
+    worst = min(outcomes, key=rank, default=ChangeOutcome(SUCCEEDED))
+    return _postpone(undone[0], StateReason.ROLLING_BACK) if undone and worst.state == PENDING else worst
 
 
-def _read_verdict(view: View, services: list[Service], times: tuple[int, int], now: int) -> DeploymentVerdict:
-    """Sum up the stored results of a request, and judge only the services that have none."""
-    since, asked_at = times
-    pending, others = [], []
-    for service in sorted(services, key=lambda one: (not runs_once(view, one), one.spec.name)):
-        if (result := _find_result(view, service, asked_at)) is None:
-            others.append(service)
-        elif result.state == FAILED:
-            return recall(view, service.spec.name or "", result)
-        elif result.state == PENDING:
-            pending.append(service)
-    verdict = judge_services(view, pending + others, since, now, asked_at)
-    # Until the leader has decided, the verdict only describes the delay.
-    if pending and not any(verdict.service == one.spec.name for one in others):
-        return verdict._replace(pending=True, failure="", cause="", route="")
-    return verdict
+def conclude(subject: str, outcome: ChangeOutcome) -> ChangeOutcome:
+    """Return the outcome with its sentence."""
+    message = {
+        SUCCEEDED: f"{subject} has succeeded",
+        FAILED: f"{subject} failed: {outcome.message}",
+        ROLLED_BACK: f"{subject} was rolled back: {outcome.message}",
+        SUPERSEDED: f"{subject} was superseded by {outcome.message}",
+    }.get(outcome.state, "")
+    if outcome.stuck:
+        message = f"{subject} failed ({outcome.message}), and so did the rollback of {outcome.stuck}"
+    if outcome.state == SUCCEEDED:
+        outcome = ChangeOutcome(SUCCEEDED)
+    return outcome._replace(message=message, service="" if outcome.state == SUPERSEDED else outcome.service)
 
 
-def _find_result(view: View, service: Service, asked_at: int) -> ServiceResult | None:
-    """Return the result that a request has opened, unless a stop, update or rotation left it undecided."""
-    deployed = history.find_deployed(view, service)
-    result = deployed.result if deployed is not None and not service.stopped_at else None
-    if result is None or result.since != asked_at:
-        return None
-    is_undecided = result.state == UNPROVEN and (not result.lacks_evidence or result.message == STOPPED)
-    return None if is_undecided else result
-
-
-def _conclude(subject: str, verdict: DeploymentVerdict) -> ChangeOutcome:
-    if verdict.failure:
-        state, message = "failed", f"{subject} failed: {verdict.failure}"
-    else:
-        state, message = ("pending", "") if verdict.pending else ("succeeded", f"{subject} has succeeded")
-    return _report(state, message, verdict)
-
-
-def _report(state: str, message: str, verdict: DeploymentVerdict) -> ChangeOutcome:
-    outcome = ChangeOutcome(state, verdict.reason, message, verdict.service, verdict.task)
-    return outcome._replace(cause=verdict.cause, route=verdict.route)
-
-
-def _postpone(outcome: ChangeOutcome) -> ChangeOutcome:
-    return outcome._replace(state="pending", message="", cause="", route="")
-
-
-def _supersede(subject: str, by: str) -> ChangeOutcome:
-    return ChangeOutcome("superseded", StateReason.SUPERSEDED, f"{subject} was superseded by {by}")
-
-
-def _name_stuck(services: list[Service]) -> str:
-    return ", ".join(s.spec.name or "" for s in services if classify_update(s) == StateReason.UPDATE_FAILED)
-
-
-def _await_rollback(subject: str, cause: DeploymentVerdict, stuck: str, *, busy: bool) -> ChangeOutcome:
-    """``stuck``: the services whose rollback has failed."""
-    if busy:
-        return _report("pending", "", cause._replace(reason=StateReason.ROLLING_BACK))
-    if stuck:
-        message = f"{subject} failed ({cause.failure}), and so did the rollback of {stuck}"
-        return _report("failed", message, cause)
-    return _report("rolled back", f"{subject} was rolled back: {cause.failure}", cause)
-
-
-def _report_failure(
-    view: View,
-    subject: str,
-    deployment: Deployment,
-    later: list[Deployment],
-    present: dict[str, Service],
-    now: int,
-) -> ChangeOutcome:
-    cause = _recall_cause(view, deployment)
-    if deployment.state == "failed":
-        return _conclude(subject, cause)
-    if len(later) > 1:  # the services' state is no longer that of the rollback
-        return _await_rollback(subject, cause, "", busy=False)
-    restored = [present[name] for name in list_changed(later[0]) if name in present]
-    verdict = _read_verdict(view, restored, (later[0].at, later[0].at), now)
-    # Services that have rolled themselves back are not among the rollback's changes.
-    undone = [
-        present[n] for n in list_changed(deployment) if n in present and has_rolled_itself_back(present[n])
-    ]
-    stuck = verdict.service if verdict.failure else _name_stuck(undone)
-    return _await_rollback(subject, cause, stuck, busy=verdict.pending or any(map(going, undone)))
-
-
-def _recall_cause(view: View, deployment: Deployment) -> DeploymentVerdict:
-    name = deployment.blamed
-    result = results.get_results(deployment).get(name) or ServiceResult(
-        state=FAILED, deployment=deployment.number
-    )
-    return recall(view, name, result)._replace(failure=deployment.message)
-
-
-def _find_successor(
-    view: View, stack: Stack, deployment: Deployment, asked_at: int, present: dict[str, Service]
-) -> str:
-    """Name what has replaced a part of the deployment; "" if nothing has."""
-    names = list_changed(deployment)
-    for later in (one for one in stack.deployments if one.number > deployment.number):
-        if both := sorted(set(names).intersection(list_changed(later))):
-            return f"deployment {later.number}, which changed {', '.join(both)}"
-    for name in names:
+def _follow_deployment(
+    view: View, stack: Stack, deployment: Deployment, asked_at: int, now: int
+) -> list[ChangeOutcome]:
+    changed = set(list_changed(deployment))
+    for later in history.list_later(stack, deployment):
+        if both := sorted(changed.intersection(list_changed(later))):
+            return [_supersede(f"deployment {later.number}, which changed {', '.join(both)}")]
+    present = {service.spec.name: service for service in list_services(view, stack.id)}
+    is_own, outcomes = asked_at == deployment.at, []
+    for name in history.list_concerned(deployment):
         service, deployed = present.get(name), deployment.services.get(name)
         if service is None:
-            if asked_at == deployment.at and not has_change(deployment, name, "remove"):
-                return f"the removal of service {name}"
-            continue
-        if deployed is not None and asked_at == deployment.at:
-            changed = specs_differ(history.with_network_names(view, service.spec), deployed.spec)
-        else:  # the specs are not kept, or the request has accepted the ones that it found
-            revision = view.revisions.get(service.revision_id)
-            accepted_at = max(asked_at, stack.updated_at)
-            if deployed is not None and deployed.result is not None:  # results are written later
-                accepted_at = asked_at if service.revision_id != deployed.revision_id else accepted_at
-            changed = revision is not None and revision.created_at > accepted_at
-        if changed and not has_rolled_itself_back(service):
-            return (
-                f"another update of service {name}, which is at revision {get_revision_number(view, service)}"
-            )
-    return ""
+            outcomes += [_supersede(f"the removal of service {name}")] if is_own and deployed else []
+        elif options(service.spec.labels).schedule is not None:
+            continue  # a deployment neither starts nor awaits its runs
+        elif is_own and deployed is not None and name in changed:
+            outcomes.append(_follow_deployed(view, service, deployed, now))
+        elif history.has_deployed_run(deployment, service):
+            outcomes.append(follow_request(view, service, asked_at, now))
+    return outcomes
+
+
+def _follow_deployed(view: View, service: Service, deployed: DeployedService, now: int) -> ChangeOutcome:
+    """A stored success stays, even if a later retry fails."""
+    outcome = follow(view, service, reading.get_number(service, deployed), now)
+    has_succeeded = deployed.result is not None and deployed.result.state == SUCCEEDED
+    is_final = has_succeeded and outcome.state != SUPERSEDED
+    return ChangeOutcome(SUCCEEDED, service=outcome.service) if is_final else outcome
+
+
+def _awaits_history(deployment: Deployment, outcome: ChangeOutcome, *, is_latest: bool) -> bool:
+    """Return whether the result is not stored yet. The client's next command could erase its evidence."""
+    stored = results.get_results(deployment) if is_latest else {}
+    unknown = [name for name in list_changed(deployment) if name in stored and stored[name].state == PENDING]
+    if outcome.state == SUCCEEDED:
+        return bool(unknown)
+    return outcome.state == FAILED and outcome.service in unknown and not outcome.is_blocked
+
+
+def _recall_failure(deployment: Deployment) -> ChangeOutcome:
+    name = deployment.blamed
+    result = results.get_results(deployment).get(name) or ServiceResult(state=FAILED, deployment=0)
+    reason = result.reason or StateReason.UPDATE_FAILED
+    return ChangeOutcome(
+        FAILED, reason, deployment.message, name, result.task_id, (), result.cause, result.route
+    )
+
+
+def _await_rollback(
+    view: View, stack: Stack, rollback: Deployment, failure: ChangeOutcome, now: int
+) -> ChangeOutcome:
+    if rollback is not stack.deployments[-1]:  # the services' state is no longer that of the rollback
+        return _combine(failure, ChangeOutcome(SUCCEEDED))
+    outcomes = _follow_deployment(view, stack, rollback, rollback.at, now)
+    # Services that have rolled themselves back are not among the rollback's changes.
+    for service in _find(view, list_changed(stack.deployments[-2])):
+        if (change := reading.read(view, service, now)).kind == ChangeKind.UNDO:
+            outcomes.append(report(view, service, change, now))
+    outcome = sum_up(view, [one for one in outcomes if one.state != SUPERSEDED])
+    return _combine(
+        failure, _postpone(outcome) if _awaits_history(rollback, outcome, is_latest=True) else outcome
+    )
+
+
+def _combine(failure: ChangeOutcome, rollback: ChangeOutcome) -> ChangeOutcome:
+    """Return the outcome of a failure that is being rolled back."""
+    if rollback.state == PENDING:
+        return _postpone(failure, StateReason.ROLLING_BACK)
+    if rollback.state == FAILED:
+        return failure._replace(stuck=rollback.service)
+    return failure._replace(state=ROLLED_BACK)
+
+
+def _conclude_service(
+    view: View, service: Service, subject: str, outcome: ChangeOutcome, now: int
+) -> ChangeOutcome:
+    name = service.spec.name or ""
+    outcome = _await_certificates(view, [name], outcome, service.updated_at, now)
+    return conclude(f"{subject} of service {name}", outcome)._replace(services=(name,))
+
+
+def _await_certificates(
+    view: View, names: list[str], outcome: ChangeOutcome, since: int, now: int
+) -> ChangeOutcome:
+    is_due = outcome.state == SUCCEEDED and certificates.are_pending(view, _find(view, names), since, now)
+    return _postpone(outcome) if is_due else outcome
+
+
+def _waits_for_another(outcome: ChangeOutcome) -> bool:
+    return outcome.reason in (StateReason.DEPENDENCY, StateReason.DEPENDENCY_FAILED)
+
+
+def _postpone(outcome: ChangeOutcome, reason: str = "") -> ChangeOutcome:
+    if outcome.state in (SUCCEEDED, SUPERSEDED):
+        return ChangeOutcome(PENDING)
+    return ChangeOutcome(PENDING, reason or outcome.reason, "", outcome.service, outcome.task_id)
+
+
+def _supersede(by: str) -> ChangeOutcome:
+    return ChangeOutcome(SUPERSEDED, StateReason.SUPERSEDED, by)
+
+
+def _find(view: View, names: Iterable[str]) -> Iterable[Service]:
+    return (service for name in names for service in view.services.by("name", name.lower()))
+
+
+def _get_number(view: View, revision_id: str) -> int:
+    revision = view.revisions.get(revision_id)
+    return revision.number if revision is not None else 0

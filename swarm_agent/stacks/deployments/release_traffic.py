@@ -42,7 +42,7 @@ from swarm_agent.core.objects.stored.deployment_records import Deployment, Route
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.failed_releases import find_previous_failure
-from swarm_agent.stacks.deployments.verdict import MIN_MONITOR
+from swarm_agent.stacks.deployments.history import MIN_STEADY
 
 FAILED_SHARE = 0.9
 MIN_REQUESTS = 5
@@ -173,8 +173,8 @@ def is_open(view: View, service: Service, now: int) -> bool:
         return False
     if status.state == "updating":
         return True
-    tasks = view.tasks.by("service", service.id) if now - status.completed_at < MIN_MONITOR else ()
-    return any(task.ready and now - task.updated_at < MIN_MONITOR for task in tasks)
+    tasks = view.tasks.by("service", service.id) if now - status.completed_at < MIN_STEADY else ()
+    return any(task.ready and now - task.updated_at < MIN_STEADY for task in tasks)
 
 
 def _judge_route(

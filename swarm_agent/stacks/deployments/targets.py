@@ -35,7 +35,6 @@ from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.results import (
     get_results,
-    is_open,
     review,
     was_found_running,
 )
@@ -138,13 +137,8 @@ def list_protected(stack: Stack) -> list[Deployment]:
 
 
 def _is_proven(stack: Stack, deployment: Deployment) -> bool:
-    """A success that was still watched when the latest deployment began may yet be taken back."""
-    latest = stack.deployments[-1]
-    results = get_results(deployment).values()
-    if any(map(was_found_running, results)):
-        return False
-    is_watched = any(is_open(result, latest.at) for result in results)
-    return not any(_list_doubtful(stack, deployment)) and (deployment is latest or not is_watched)
+    is_found = any(map(was_found_running, get_results(deployment).values()))
+    return not (is_found or any(_list_doubtful(stack, deployment)))
 
 
 def list_active_stacks(view: View) -> list[Stack]:

@@ -17,7 +17,7 @@ from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import Group, Put
 from swarm_agent.core.system import supervision
 from swarm_agent.stacks.deployments import release_traffic
-from swarm_agent.stacks.deployments.verdict import MIN_MONITOR
+from swarm_agent.stacks.deployments.history import MIN_STEADY
 
 log = logging.getLogger(__name__)
 
@@ -46,7 +46,7 @@ class ReleaseWatcher(ServiceLoop):
             return True
         if status is None or service.spec.labels.keys().isdisjoint((HOSTS_LABEL, STACK_LABEL)):
             return False
-        return status.state == "updating" or self._now() - status.completed_at < MIN_MONITOR
+        return status.state == "updating" or self._now() - status.completed_at < MIN_STEADY
 
     async def _run_round(self) -> None:
         streaks: defaultdict[str, list[RequestStreak]] = defaultdict(list)

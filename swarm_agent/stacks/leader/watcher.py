@@ -16,12 +16,10 @@ from swarm_agent.core.store import ApplyResult, Group, Put, Store
 from swarm_agent.core.system import supervision
 from swarm_agent.core.system.waiting import wait_for_event
 from swarm_agent.stacks.deployments import results
-from swarm_agent.stacks.deployments.verdict import judge
 
 log = logging.getLogger(__name__)
 
 INTERVAL_S = 1.0
-PROBATION_INTERVAL_S = 5.0
 MAX_INTERVAL_S = 30.0  # for a deployment that waits for a person, or may recover
 RETRY_S = 10.0
 
@@ -70,7 +68,7 @@ class DeploymentWatcher:
         if stack is None or not stack.deployments:
             return True
         try:
-            if not stack.is_deploying or judge(self._store, stack, self._now()).pending:
+            if not self._has_ended(stack):
                 if (recorded := results.record(self._store, stack, self._now())) is not None:
                     # After a conflict, the next round decides again.
                     await self._propose((Group(f"stack/{name}", (Put(recorded, stack.version),)),))
@@ -83,6 +81,13 @@ class DeploymentWatcher:
             log.warning("cannot finish the deployment of stack %s: %s", name, reply.body.decode())
         return reply.status < 400
 
+    def _has_ended(self, stack: Stack) -> bool:
+        """Return whether a deployment that rolls back on failure is decided."""
+        store, now = self._store, self._now()
+        return (
+            stack.is_deploying and results.find_end(store, results.review(store, stack, now), now) is not None
+        )
+
 
 def compute_delay_s(stack: Stack, now: int) -> float:
     """Return the time until the stack's next check, which grows with its age; 0 if it needs none."""
@@ -91,6 +96,4 @@ def compute_delay_s(stack: Stack, now: int) -> float:
     stored = [one for last in stack.deployments[-1:] for one in results.get_results(last).values()]
     if pending := [max(one.since, one.judged_at) for one in stored if one.state == PENDING]:
         return min(max(INTERVAL_S, (now - max(pending)) / SECOND / 300), MAX_INTERVAL_S)
-    if any(results.is_open(one, now) for one in stored):
-        return PROBATION_INTERVAL_S
     return MAX_INTERVAL_S if any(map(results.may_recover, stored)) else 0

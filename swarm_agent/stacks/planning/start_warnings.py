@@ -13,8 +13,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.core.control.orchestrator import upgrades
-from swarm_agent.core.control.orchestrator.restart import ended_at, has_finished, has_worked
+from swarm_agent.core.control.orchestrator.restart import ended_at, has_finished
 from swarm_agent.core.control.orchestrator.slot import decisive, newest
+from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.control.tasks import group_by_slot, live
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.finishing import can_finish
@@ -26,8 +27,8 @@ from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import has_replaced_worker
+from swarm_agent.stacks.deployments.results import EXITED, STOPPED, describe_doubt
 from swarm_agent.stacks.deployments.update_outage import MAY_UPGRADE, advise_rollback, find_outage
-from swarm_agent.stacks.deployments.verdict import EXITED, STOPPED, judge_each
 
 SLOW_START = MINUTE
 RECENT_EXIT = 10 * MINUTE  # later deployments do not repeat the warning
@@ -43,7 +44,7 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
         yield f"service {name} is not ready yet. Its new image {MAY_UPGRADE}; {advice}"
     finished = (task for task in tasks if has_finished(service, task))
     remedy = f"see swarmctl logs {name}. If it is a server or a worker, write restart: always"
-    if doubt := _find_doubt(view, service, tasks, now):
+    if doubt := _find_doubt(view, service, tasks):
         remedy = {
             EXITED: f'{remedy}; for a one-time task, restart: "no"',
             STOPPED: f"to find out whether it works, run swarmctl start {name}",
@@ -56,7 +57,7 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
         )
 
 
-def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> str:
+def _find_doubt(view: View, service: Service, tasks: list[Task]) -> str:
     """Return why the service's release is unproven, unless one of its ``tasks`` may be about to prove it."""
     if any(map(live, tasks)) and not service.stopped_at:
         return ""
@@ -65,10 +66,9 @@ def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> st
     if result is not None and result.state != PENDING:
         is_started = result.message == STOPPED and not service.stopped_at
         return result.message if result.lacks_evidence and not is_started else ""
-    needs_none = result is None if service.stopped_at else any(has_worked(task, now) for task in tasks)
-    if needs_none or defaults.has_no_replicas(service.spec):
-        return ""
-    return "".join(one.doubt for one in judge_each(view, [(service, now)], now, now))
+    change = get_change(service)
+    needs_none = defaults.has_no_replicas(service.spec) or (result is None and service.stopped_at)
+    return describe_doubt(view, service, change) if change.state == SUCCEEDED and not needs_none else ""
 
 
 def _list_tasks(view: View, service: Service) -> list[Task]:

@@ -32,6 +32,7 @@ MAX_UNDONE = 5  # a service that has long been broken takes the others no furthe
 NODE_CHANGE_S = 20  # until the tasks of a lost node run steadily elsewhere
 SETTLE_S = 20  # for what no client waits for
 JOB_STAYS = f"job {PREFIX}{JOB} is not changed, because it is still running"  # a new one, in its first run
+RAN_ON_DATA = re.compile(rf"not rolled back, because the new image of {PREFIX}(\S+) has run on its data")
 FOLLOWER = re.compile(rf"service {PREFIX}(\S+) is not in the files, but it also gets")
 
 
@@ -50,6 +51,10 @@ def require(is_kept: object, rule: str, details: object) -> None:
 
 def without_job(services: Services) -> Services:
     return {name: one for name, one in services.items() if name != JOB}
+
+
+def has_data(service: Service) -> bool:
+    return bool(service.volume) or service.image in STORE_IMAGES
 
 
 def is_release(process: Process, name: str, service: Service) -> bool:
@@ -226,7 +231,7 @@ class Model:
         abandoned = self.list_abandoned(declared)
         self.client.write_files(files)
         stopped, self.stopped = self.stopped, self.stopped - declared.keys()
-        completed = self.swarm.completed.copy()
+        completed, started = self.swarm.completed.copy(), self.swarm.images.copy()
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
         retried = failing | self.swarm.list_paused() | stopped
         plan = self.client.deploy(**flags, is_plan=True)
@@ -261,8 +266,9 @@ class Model:
                 "outage" in options or is_stranded or any(map(self.is_broken, declared if only else wanted))
             )
             require(has_cause, "a good release succeeds", self.describe(result))
-        if not result.is_ok and is_guarded and state[0]:
+        if not result.is_ok and is_guarded and state[0] and not self.keeps_new_image(result):
             self.check_undone(result, before, failing, only)
+            self.check_data_rule(result, wanted, started)
         else:
             self.check_applied(result, before)
         unchanged = {name for name in before.keys() - failing if before[name] == wanted.get(name)}
@@ -409,6 +415,30 @@ class Model:
         needed |= {("update", name) for name in changed - reordered}
         is_right = needed <= plan.changes <= needed | {("update", name) for name in reordered | retried}
         require(is_right, "the plan names the services that change", f"{sorted(needed)}\n{plan.text}")
+
+    def keeps_new_image(self, result: Result) -> bool:
+        """Return whether the swarm has refused a rollback, because a new image has run on data."""
+        if (kept := RAN_ON_DATA.search(result.text)) is None:
+            return False
+        name, one = kept[1], self.live[kept[1]]
+        has_run = self.swarm.images[name, one.image]
+        states = (*(it.services for it in self.history.values()), *(it.services for it in self.steps))
+        is_new = any(name in state and state[name].image != one.image for state in states)
+        rule = "only a new image on data prevents a rollback"
+        require(is_new and has_data(one) and has_run, rule, self.describe(result))
+        if not one.is_broken:
+            self.exception = "another service may fail just before or after a new image has started"
+        return True
+
+    def check_data_rule(self, result: Result, wanted: Services, started: Counter[tuple[str, str]]) -> None:
+        """``started``: what had run before the deployment."""
+        for name in wanted.keys() & self.live.keys() - {JOB}:
+            new, old = wanted[name], self.live[name]
+            if new.image != old.image and new.volume and new.volume == old.volume:
+                ran = self.swarm.images - started
+                rule = "no automatic rollback follows a new image on data"
+                require((name, new.image) not in ran, rule, self.describe(result))
+                self.exception = "another service may fail just before or after a new image has started"
 
     def check_undone(self, result: Result, before: Services, failing: set[str], only: str) -> None:
         """The services return to their state just before, unless some were failing in that.

@@ -83,6 +83,7 @@ class Swarm:
         self.unkept: set[str] = set()  # the services that have written to an anonymous volume
         self.spared: set[Process] | None = None  # during an outage, all other processes crash
         self.completed: Counter[Process] = Counter()  # exits with 0, counted at the start
+        self.images: Counter[tuple[str, str]] = Counter()  # all starts, by service and image
         self.node_state = "active"  # of the worker node
         self._healthy: dict[Container, Process] = {}
         self._started: list[tuple[SimHost, Container]] = []
@@ -116,6 +117,7 @@ class Swarm:
             ]
         if any(container.volumes.values()):
             self.unkept.add(process.service)
+        self.images[process.service, process.image] += 1
         is_hit = self.spared is not None and process not in self.spared
         if is_hit or process.image in BAD_IMAGES or process.password.startswith(WRONG):
             lifetime = 3.0 if process.image == "late-crash:1" else 0.5

@@ -135,7 +135,7 @@ def waiting(
 ) -> Callable[[Callable[[House, Wait], Awaitable[None]]], None]:
     """A swarm whose controllers decide after each change of a command, and that command with its exit code and what it printed."""
     monkeypatch.setattr(progress, "SETTLED_S", 0)
-    monkeypatch.setattr("swarm_agent.stacks.deployments.verdict.MIN_MONITOR", 0)
+    monkeypatch.setattr("swarm_agent.core.control.orchestrator.verdict.MIN_MONITOR", 0)
 
     def run(story: Callable[[House, Wait], Awaitable[None]]) -> None:
         async def told(home: House) -> None:

@@ -18,7 +18,7 @@ from swarm_agent.core.manager.log_reading import LogLine
 from tests.lib.saved_images import make_tar
 from tests.unit.cli.test_images import docker, run  # noqa: F401
 from tests.unit.cli.test_ssh import SSH
-from tests.unit.core.api.backend_double import replace
+from tests.unit.core.api.backend_double import replace, skip_monitoring
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
 
 COMPOSE = """
@@ -35,7 +35,7 @@ services:
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("swarm_agent.stacks.deployments.verdict._is_steady", lambda *_: True)
+    skip_monitoring(monkeypatch)
     Path("swarmctl.toml").write_text('stack = "shop"')
 
 

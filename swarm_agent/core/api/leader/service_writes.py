@@ -31,6 +31,7 @@ from swarm_agent.core.control.orchestrator import stopping
 from swarm_agent.core.control.replica_count import list_scaling_warnings
 from swarm_agent.core.control.revisions import previous_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
+from swarm_agent.core.control.service_changes import open_change
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
@@ -51,6 +52,7 @@ async def create(backend: Leader, command: CreateService) -> Response:
     acceptable(backend, backend.store, spec)
     id_ = command.id or backend.new_id()
     left: list[str] = []
+    opened: dict[str, int] = {}
 
     def decide() -> list[Put | Delete]:
         must_be_free(backend.store, id_)
@@ -61,15 +63,16 @@ async def create(backend: Leader, command: CreateService) -> Response:
         service, revision = created(backend, view, id_, spec, command.registry_auth)
         if command.startable:
             backend.admission.check(view, DeclaredService(None, service))
-        service = amend(backend, view, service, replaced)
+        service = open_change(None, amend(backend, view, service, replaced), backend.now())
+        opened.update(_name_change(None, service) if command.startable else {})
         left[:] = _list_left_by_replaced(backend, replaced, service)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
     notices = await _probe(backend, command, Service(id=id_, spec=spec))
-    set_result(backend, lambda: json_response({"ID": id_, "Warnings": notices + left or None}, 201))
+    set_result(backend, lambda: json_response({"ID": id_, "Warnings": notices + left or None, **opened}, 201))
     await write_until(backend, id_, decide)
     said = notices + left + _warnings(backend, usage, id_)
-    return json_response({"ID": id_, "Warnings": said or None}, 201)
+    return json_response({"ID": id_, "Warnings": said or None, **opened}, 201)
 
 
 async def update(backend: Leader, command: UpdateService) -> Response:
@@ -87,6 +90,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
 
     layout = await _read_layout(backend, spec, command.registry_auth)
     left: list[str] = []
+    opened: dict[str, int] = {}
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
@@ -98,7 +102,9 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         changed = amend(backend, view, changed, replaced)
         if changed.stopped_at:  # ``docker stack deploy`` and ``docker service scale`` are updates too
             changed = stopping.resume(changed, backend.now())
+        changed = open_change(now, changed, backend.now())
         if command.startable:
+            opened.update(_name_change(now, changed))
             check_data_kept(view, changed, revision)
             backend.admission.check(view, DeclaredService(now, changed))
         known = backend.store.revisions.get(revision.id) is not None
@@ -113,9 +119,15 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     notices += left + private_ports.list_warnings(service.spec, spec)
     if not is_deployment:  # a redeployment is no manual scaling
         notices += with_code(Cause.NOTE, list_scaling_warnings(spec, service.spec))
-    set_result(backend, json_response({"Warnings": notices or None}))
+    set_result(backend, lambda: json_response({"Warnings": notices or None, **opened}))
     await write_spec(backend, Service, service.id, command.version, service.id, change)
-    return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None})
+    return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None, **opened})
+
+
+def _name_change(before: Service | None, after: Service) -> dict[str, int]:
+    """Return the key with which one of our clients awaits its write, if that has opened a record."""
+    is_new = before is None or after.change != before.change
+    return {"Change": after.change.number} if after.change and is_new else {}
 
 
 async def _probe(backend: Leader, command: CreateService, service: Service) -> list[str]:

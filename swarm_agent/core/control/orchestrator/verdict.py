@@ -351,7 +351,8 @@ class _SlotJudge:
             return False
         for peer in self._view.services.by("stack", stack):
             change = get_change(peer)
-            if peer.id == self._service.id or change.opened_at < self._change.since or change.has_failed:
+            is_together = self._change.since <= change.opened_at and change.since <= self._change.opened_at
+            if peer.id == self._service.id or not is_together or change.has_failed:
                 continue
             for slot in classify_slots(self._view, peer, self._now).slots:
                 is_later = slot.working is not None and ended_at(last) < slot.working.status.started_at

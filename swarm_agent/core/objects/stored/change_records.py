@@ -46,6 +46,7 @@ class ServiceChange(Part, frozen=True, kw_only=True):
         int  # the number of the change that brought this revision or run; those since then only continue it
     )
     since: int  # when the earliest change opened that this one continues and that was still pending
+    requested_at: int = 0  # the time by which a client finds it; a draft opens it only at its commit
     # What it judges:
     revision_id: str = ""
     iteration: int = 0  # of a job

@@ -22,7 +22,7 @@ UNPROVEN: Final = "unproven"  # no task has shown that it works, or it was repla
 
 
 class ServiceResult(Part, frozen=True, kw_only=True):
-    """Whether the release of a service has worked. ``deployments.results`` decides."""
+    """Whether the release of a service has worked. ``deployments.results`` copies it from the service."""
 
     state: str
     deployment: int  # the number of the one that made or first found the release
@@ -53,6 +53,7 @@ class DeployedService(Part, frozen=True, kw_only=True):
     registry_auth: str = ""
     held: bool = False  # the revision never ran, because it waited for a job
     result: ServiceResult | None = None  # None: an old record, from which the conversion could infer none
+    change: int = 0  # the number of the service's change, at both levels; the previous release drops it
     awaited: bool | None = None  # others wait for it to complete; None until an old record is converted
 
     def __post_init__(self) -> None:
@@ -96,7 +97,7 @@ class Deployment(Part, frozen=True, kw_only=True):
     summary: str = ""  # ``history.summarize``, once ``services`` and their results are dropped
     only: tuple[str, ...] = ()  # the services that it deployed, if it held the others back
     inputs: ProjectInputs | None = None  # those of the stack after it, which a rollback restores
-    # The unchanged services that had waited for its changes, and that its client therefore awaits.
+    # The unchanged services that its client awaits: see ``history.list_released``.
     released: tuple[str, ...] | None = None
 
     def list_states(self) -> list[DeployedService]:

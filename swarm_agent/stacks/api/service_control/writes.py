@@ -22,6 +22,7 @@ from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import data_hold, dependencies, jobs, protection, stopping
 from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.control.replica_count import keep_live_count, list_scaling_warnings, with_count
+from swarm_agent.core.control.service_changes import open_changes
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.http.server import Response, json_response
@@ -46,7 +47,7 @@ async def control(backend: Leader, command: ControlServices) -> Response:
     await backend.read_barrier()
     while True:
         draft = _ControlDraft(backend, command)
-        groups = draft.view.groups()
+        groups = open_changes(backend.store, draft.view.groups(), draft.now)
         if command.dry_run:
             await check_proposal(backend, groups)
         set_result(backend, _respond(command, draft, backend.store.index + 1))
@@ -151,6 +152,7 @@ class _ControlDraft:
             self._backend.admission.check(self._store, ServiceTransition(service, changed))
             self.view.put(changed)
             self.retried += [] if service.stopped_at else [changed]
+            self.warnings += service_rows.list_hold_warnings(self._store, service)
             self._note(service, "run" if has_completed else "start", message)
 
     def _restart(self, service: Service) -> None:

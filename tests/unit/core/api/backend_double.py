@@ -25,6 +25,7 @@ from swarm_agent.core.ca.root import make_root
 from swarm_agent.core.ca.tokens import new_tokens
 from swarm_agent.core.ca.unlock import InvalidUnlockKey
 from swarm_agent.core.control.controllers import Controllers
+from swarm_agent.core.control.orchestrator import verdict
 from swarm_agent.core.http.server import HttpServer
 from swarm_agent.core.manager.audit import AuditedChange, AuditEntry
 from swarm_agent.core.manager.log_reading import LogLine, LogQuery
@@ -46,6 +47,7 @@ from swarm_agent.core.objects.spec.specs import (
     NodeSpec,
     RecoverOptions,
 )
+from swarm_agent.core.objects.stored.change_records import ChangeEvidence, ChangeState
 from swarm_agent.core.objects.stored.path_records import PathSurvey
 from swarm_agent.core.objects.stored.records import (
     Cluster,
@@ -412,3 +414,10 @@ async def _run(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
 
 def play(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
     asyncio.run(_run(folder, story))
+
+
+def skip_monitoring(monkeypatch) -> None:
+    """Let every running task count as steady at once."""
+    steady = verdict.Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)
+    monkeypatch.setattr(verdict._SlotJudge, "_judge_running", lambda *_: steady)
+    monkeypatch.setattr("swarm_agent.core.control.orchestrator.service.VERDICT_DELAY", 0)

@@ -3,12 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.orchestrator import verdict
+from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import NetworkAttachmentConfig, NetworkCreate
 from swarm_agent.core.objects.stored.records import Network, TaskStatus
 from swarm_agent.diagnostics.findings import explain
-from swarm_agent.stacks.deployments import verdict
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -56,7 +57,6 @@ def test_task_that_was_healthy_gets_no_advice_about_its_start(c):
 
 @pytest.mark.parametrize("code", ["", Cause.START_TIMEOUT])
 def test_one_start_timeout_fails_a_deployment(c, code):
-    since = c.now
     service = c.service(create_unhealthy(c, "web", code=code))
-    failure = verdict.judge_services(c.store, [service], since, c.now).failure
+    failure = verdict.judge(c.store, service, get_change(service), c.now).message
     assert ("longer swarm-agent.health.start-timeout" in failure) if code else not failure

@@ -24,7 +24,7 @@ from swarm_agent.core.objects.spec.specs import (
 )
 from swarm_agent.core.objects.stored.records import UpdateStatus
 from swarm_agent.core.store import Delete, Group
-from tests.unit.core.api.backend_double import House, play, replace
+from tests.unit.core.api.backend_double import House, play, replace, skip_monitoring
 from tests.unit.core.api.engine_double import Call
 from tests.unit.core.api.test_swarmctl_calls import with_nodes
 
@@ -321,7 +321,7 @@ def test_a_stack_of_the_docker_command_is_remembered_once_it_is_deployed(shop: R
 def test_a_service_that_runs_once_is_done_when_it_has_completed(
     shop: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarm_agent.stacks.deployments.verdict._is_steady", lambda *_: True)
+    skip_monitoring(monkeypatch)
 
     async def story(s: Shop) -> None:
         s.write(
@@ -351,7 +351,7 @@ def test_repeated_deployment_retries_a_paused_update(shop: Run) -> None:
 
 
 def test_an_old_rollback_is_no_failure_of_this_deployment(shop: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarm_agent.stacks.deployments.verdict._is_steady", lambda *_: True)
+    skip_monitoring(monkeypatch)
 
     async def story(s: Shop) -> None:
         await s.deploy()

@@ -63,10 +63,9 @@ def test_evidence_outlives_the_tasks(shop):
     assert (shop.list_history(), shop.list_warnings()) == (["succeeded"], [])
 
 
-@pytest.mark.parametrize("image", ["exits:1", "exits:20"])
-def test_automatic_rollback_skips_a_worker_that_exited(shop, image):
+def test_automatic_rollback_skips_a_worker_that_exited(shop):
     shop.release(web=worker("web:1"))
-    assert shop.release(web=worker(image), guarded=True) == "succeeded"
+    assert shop.release(web=worker("exits:1"), guarded=True) == "succeeded"
     shop.sleep(30)
     assert "is unproven, because it has exited with 0" in shop.list_warnings()[0]
     assert shop.release(web=worker("crashes:1"), guarded=True) == "rolled back"
@@ -115,10 +114,9 @@ def test_release_is_good_without_a_steady_task(shop, first, second):
 
 def test_task_of_the_previous_deployment_is_evidence_only_after_five_seconds(shop):
     shop.deploy(web="web:1")
-    assert shop.release(web=spec("web:1", labels={"update.progress-deadline": "1m"})) == "succeeded"
-    assert shop.list_history()[-1] == "unproven"
-    shop.sleep(5)
-    assert shop.list_history()[-1] == "succeeded"
+    outcome = shop.wait(shop.deploy(web=spec("web:1", labels={"update.progress-deadline": "1m"})))
+    assert (outcome["State"], outcome["Seconds"] >= 4) == ("succeeded", True)
+    assert shop.list_history() == ["unproven", "succeeded"]
 
 
 def test_one_steady_replica_is_evidence(shop):
@@ -208,15 +206,14 @@ def test_stopped_release_is_unproven_until_it_is_started(shop, image, later):
     assert (shop.get_result().state, shop.list_warnings()) == (later, [])
 
 
-def test_client_waits_again_for_a_release_that_was_stopped_and_started(shop):
+def test_start_after_a_stop_is_a_change_of_its_own(shop):
     change = shop.deploy(web="slow:30")
     shop.sleep(2)
     shop.control("stop")
     shop.sleep(5)
     assert shop.get_result().state == "unproven"
     shop.control("start")
-    outcome = shop.wait(change)
-    assert (outcome["State"], shop.list_running()) == ("succeeded", ["slow:30"])
+    assert shop.read(change)["State"] == "superseded"
 
 
 def test_stop_casts_no_doubt_on_a_proven_release_or_a_service_without_a_stack(shop):

@@ -58,15 +58,11 @@ def test_later_outage_is_no_failure(shop, restart):
     assert shop.list_history("State") == ["", ""]
 
 
-@pytest.mark.parametrize(("replicas", "state"), [(1, "failed"), (2, "")])
-def test_replaced_release_has_failed_if_a_task_crashed_and_none_works(shop, replicas, state):
-    shop.behaves_as["web:1", 1] = "crashes:1"
-    shop.deploy(web=spec("web:1", replicas=replicas, policy={"Delay": 10**10}))
+def test_release_that_is_replaced_before_its_decision_is_unproven(shop):
+    shop.deploy(web=spec("crashes:1", policy={"Delay": 10**10}))
     shop.sleep(3)
-    assert shop.list_history("State") == [""]
     shop.deploy(web="web:2")
-    assert shop.list_history("State")[0] == state
-    assert ("no new task has worked: a task failed" in shop.list_history("Message")[0]) == bool(state)
+    assert shop.list_history()[0] == "unproven"
 
 
 @pytest.mark.parametrize("query", ["", "&rollback=previous"])
@@ -97,21 +93,19 @@ def test_failure_after_a_rotation_counts_unless_the_release_had_worked(shop, wit
     assert shop.list_history("State") == ["", state]
 
 
-@pytest.mark.parametrize(("image", "state"), [("web:1", "unproven"), ("slow:99", "failed")])
-def test_rotation_that_breaks_a_pending_release(shop, with_secret, image, state):
-    change = shop.deploy(web=with_secret(image))
+def test_rotation_continues_a_pending_release(shop, with_secret):
+    change = shop.deploy(web=with_secret("slow:99"))
     shop.sleep(2)
-    rotate(shop, image, "crashes:1")
+    rotate(shop, "slow:99", "crashes:1")
     shop.sleep(10)
-    assert (shop.read(change)["State"], shop.get_result().state) == ("failed", state)
+    assert (shop.read(change)["State"], shop.get_result().state) == ("failed", "failed")
 
 
-def test_repair_by_a_rotation_counts_after_a_minute(shop, with_secret):
+def test_repair_by_a_rotation_counts(shop, with_secret):
     shop.release(web=with_secret("crashes:1"))
     rotate(shop, "crashes:1", "web:1")
-    shop.sleep(55)
     assert shop.list_history() == ["failed"]
-    shop.sleep(15)
+    shop.sleep(20)
     assert shop.list_history() == ["succeeded"]
 
 
@@ -127,20 +121,30 @@ def test_failed_release_recovers_only_with_evidence_and_only_in_the_latest_deplo
     assert shop.list_history() == ["failed", "succeeded"]
 
 
-def test_early_crash_withdraws_a_success_from_every_deployment_that_has_it(shop):
-    shop.release(web="web:1")
-    shop.release(web="crashes:20")
-    shop.release(web="crashes:20", api="web:1")
-    shop.sleep(15)
-    assert shop.list_history() == ["succeeded", "unproven", "pending"]
+def test_stored_success_stays_after_a_crash_and_a_failed_retry(shop):
+    change = shop.deploy(web="crashes:20")
+    shop.wait(change)
     shop.behaves_as["crashes:20"] = "crashes:1"
     shop.sleep(15)
-    assert [shop.get_result(index=n).state for n in range(3)] == ["succeeded", "failed", "failed"]
+    assert shop.release(web="crashes:20", retry=True) == "failed"
+    assert (shop.read(change)["State"], shop.list_history()) == ("succeeded", ["succeeded"])
 
 
-def test_crash_after_a_long_run_withdraws_nothing(shop):
-    shop.release(web="crashes:61")
-    shop.sleep(58)
+def test_deployment_lists_the_numbers_of_its_changes(shop):
+    shop.release(web="web:1", api="web:1")
+    shop.deploy(web="web:2", api="web:1")
+    listed = {
+        name: one.change for name, one in shop.store.stacks.get("shop").deployments[-1].services.items()
+    }
+    assert listed == {"shop_web": 2, "shop_api": 1}
+    assert [shop.get_service(name).change.number for name in ("web", "api")] == [2, 1]
+
+
+def test_success_outlives_the_next_change_even_if_it_was_not_stored(shop):
+    shop.watcher.cancel()
+    shop.deploy(web="web:1")
+    shop.sleep(10)
+    shop.update("web", spec("crashes:1"))
     assert shop.list_history() == ["succeeded"]
 
 
@@ -227,12 +231,10 @@ def test_last_good_deployment_stays_restorable(shop):
         shop.preview(To=1)
 
 
-def test_success_that_may_be_withdrawn_does_not_end_the_protection_of_its_predecessor(shop, with_secret):
+def test_last_success_protects_its_secrets(shop, with_secret):
     shop.release(web=with_secret("web:1"))
-    shop.sleep(61)
-    shop.release(web="web:2")
     shop.deploy(web="slow:99")
-    assert list_protected(shop) == [2, 1]
+    assert list_protected(shop) == [1]
     (secret,) = shop.store.secrets.all()
     needing = [targets.list_needing_stacks(shop.store, one, shop.now()) for one in (secret.id, "0", "z")]
     assert needing == [{1: {"shop"}}, {}, {}]

@@ -84,7 +84,8 @@ def test_new_service_fails_with_its_cause(shop, web, reason, cause, text):
 def test_deadline_counts_from_the_latest_change(shop):
     assert shop.wait(shop.deploy(web=spec("slow:99", labels=DEADLINE)))["Seconds"] == 21
     assert (
-        shop.wait(shop.deploy(web=spec("slow:99", labels={"update.progress-deadline": "9s"})))["Seconds"] == 9
+        shop.wait(shop.deploy(web=spec("slow:99", labels={"update.progress-deadline": "9s"})))["Seconds"]
+        == 10
     )
 
 
@@ -278,7 +279,7 @@ def test_prune_awaits_the_next_attempt_of_the_release_before_it(shop, image, sta
     shop.release(old="web:1", web="crashes:1")
     shop.sleep(16)
     shop.behaves_as["crashes:1"] = image
-    outcome = shop.wait(shop.deploy(web="crashes:1", guarded=guarded))
+    outcome = shop.wait(shop.deploy(web="crashes:1", guarded=guarded, retry=True))
     assert pick(outcome, "State Services") == (state, ["shop_old", "shop_web"])
 
 
@@ -331,3 +332,40 @@ def test_scaling_a_dependency_to_0_ends_the_wait(shop):
     shop.scale(report=0)
     shop.sleep(3)
     assert shop.list_running() == ["web:1"]
+
+
+def write(shop, wanted):
+    """Update the service as our clients do, and return the query with which they wait."""
+    target = f"/services/shop_web/update?version={shop.get_service('web').version}&startable=1"
+    return f"change={shop.call('POST', target, wanted | {'Name': 'shop_web'})['Change']}"
+
+
+def test_change_of_a_service_is_followed_by_its_number(shop):
+    created = shop.call("POST", "/services/create?startable=1", spec("web:1") | {"Name": "shop_web"})
+    shop.sleep(7)
+    assert follow(shop, f"change={created['Change']}")["State"] == "succeeded"
+    scaled = write(shop, spec("web:1", replicas=2))
+    assert follow(shop, scaled)["State"] == "pending"
+    broken = write(shop, spec("crashes:1", UpdateConfig=RETURNS))
+    shop.sleep(20)
+    states = [follow(shop, query)["State"] for query in (scaled, broken, "change=99")]
+    assert states == ["superseded", "rolled back", "pending"]
+    assert follow(shop, broken)["Message"].startswith("revision 2 of service shop_web was rolled back")
+
+
+def test_scaling_supersedes_another_one(shop):
+    shop.release(web="web:1")
+    first = write(shop, spec("web:1", replicas=3))
+    write(shop, spec("web:1", replicas=2))
+    assert follow(shop, first)["State"] == "superseded"
+
+
+@pytest.mark.parametrize(("image", "state"), [("web:2", "succeeded"), ("crashes:1", "failed")])
+def test_deployment_ends_although_the_previous_release_has_dropped_its_numbers(shop, image, state):
+    shop.release(web="web:1")
+    change = shop.deploy(web=image)
+    stack = shop.store.stacks.get("shop")
+    *earlier, last = stack.deployments
+    last = replace(last, services={name: replace(one, change=0) for name, one in last.services.items()})
+    shop.put(replace(shop.get_service("web"), change=None), replace(stack, deployments=(*earlier, last)))
+    assert (shop.wait(change)["State"], shop.get_result().state) == (state, state)

@@ -1,0 +1,69 @@
+"""Finds what keeps a pending change from ending until a person acts. No client waits for that. Pure.
+
+The record stays pending, so the change still succeeds if the obstacle is removed in time.
+
+1. The update was paused on request.
+2. A task waits for a decision about its volume.
+3. A task waits for data on a node that is down, drained or removed. That is no obstacle while the node is in
+   maintenance or has announced a restart, or while a failover, a move or another operation brings the data.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarm_agent.core.control import impairment
+from swarm_agent.core.control.slot_states import StateReason
+from swarm_agent.core.control.tasks import invalid_node
+from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.causes.sentences import PAUSED_ON_REQUEST
+from swarm_agent.core.objects.stored.change_records import ServiceChange
+from swarm_agent.core.objects.stored.records import Service, Task
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume
+from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL
+from swarm_agent.core.store import View
+from swarm_agent.data.failover import rules
+from swarm_agent.data.map import claims, managed, task_data
+from swarm_agent.stacks.deployments.service_state import classify_service
+
+
+class ChangeObstacle(NamedTuple):
+    reason: StateReason
+    cause: str
+    message: str
+
+
+def find_obstacle(view: View, service: Service, change: ServiceChange, now: int) -> ChangeObstacle | None:
+    """``change``: a pending record, with the reason of its delay."""
+    state = classify_service(view, service, now)
+    if state.update == StateReason.PAUSED:
+        return ChangeObstacle(state.update, Cause.REQUESTED.value, f"its update was {PAUSED_ON_REQUEST}")
+    if state.reason == StateReason.VOLUME_DECISION:
+        return ChangeObstacle(state.reason, Cause.VOLUME_HELD.value, state.obstacle)
+    for slot in state.slots if change.reason == StateReason.NO_NODE else ():
+        waits = [one.text for one in slot.task.reasons if one.code == "volume"]
+        if slot.reason == StateReason.NO_NODE and waits and _awaits_lost_node(view, service, slot.task):
+            return ChangeObstacle(slot.reason, Cause.NO_NODE.value, f"a task waits for its data: {waits[0]}")
+    return None
+
+
+def _awaits_lost_node(view: View, service: Service, task: Task) -> bool:
+    if volumes := task_data.list_binding(view, service, task):
+        return any(_is_gone(view, one.owner) and not _is_coming(view, task, one) for one in volumes)
+    own = claims.derive_claims(view, task) or task_data.list_inherited(view, service, task)
+    awaited = (claim for claim in own if claims.is_awaited(view, service, task, claim))
+    return any(_is_gone(view, claim.current.node_id) for claim in awaited)
+
+
+def _is_gone(view: View, node_id: str) -> bool:
+    node = view.nodes.get(node_id)
+    is_announced = node is not None and node.spec.labels.get(MAINTENANCE_LABEL) == "true"
+    return bool(invalid_node(node)) and not (is_announced or impairment.is_expected_back(node))
+
+
+def _is_coming(view: View, task: Task, volume: ManagedVolume) -> bool:
+    """Return whether the swarm brings a volume to another node by itself."""
+    if volume.operation is not None or managed.moves_with_data(view, task, view.nodes.get(volume.owner)):
+        return True
+    failover = rules.judge(view, volume)
+    return failover is not None and not failover.obstacle

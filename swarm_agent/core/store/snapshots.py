@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import UNDECODABLE
+from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import (
     AnyRecord,
     Cluster,
@@ -103,7 +104,17 @@ class SnapshotView:
 
 def _omit_changes(row: AnyRecord) -> AnyRecord:
     """Leave out what a manager lacks if it ran 0.13 when a row was last written. Readers do without it."""
+    if type(row) is Stack:
+        return replace(row, deployments=tuple(map(_omit_numbers, row.deployments)))
     return replace(row, change=None) if type(row) is Service else row
+
+
+def _omit_numbers(deployment: Deployment) -> Deployment:
+    return replace(
+        deployment,
+        services={name: replace(one, change=0) for name, one in deployment.services.items()},
+        before={name: one and replace(one, change=0) for name, one in deployment.before.items()},
+    )
 
 
 def _frame(payload: bytes) -> bytes:

@@ -16,6 +16,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response, json_resp
 from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.service_control import ControlServices
+from swarm_agent.core.objects.stored.change_records import ChangeKind
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import PendingView, Store, View
 from swarm_agent.stacks.api.progress import describe_outcome, progress_of
@@ -97,16 +98,18 @@ def _judge_start(view: Store, services: list[Service], action: str, asked_at: in
 
 
 def _follow(store: Store, service: Service, asked_at: int, now: int) -> ChangeOutcome:
-    """A service whose update is held starts and scales with the revision that has its data."""
-    data = service.replica_data
-    if not (data_hold.is_held(service) and data and (revision := store.revisions.get(data.revision_id))):
-        return outcome.follow_request(store, service, asked_at, now)
-    spec = msgspec.structs.replace(service.spec, task_template=revision.template)
-    serving = msgspec.structs.replace(service, spec=spec, revision_id=revision.id, update_status=None)
-    change = msgspec.structs.replace(get_change(service), revision_id=revision.id)
-    view = PendingView(store)
-    view.put(serving)
-    return outcome.report(view, serving, reading.judge_again(view, serving, change, now), now)
+    """A client may start services after it has scaled others, so a later start or run supersedes nothing."""
+    change, data = get_change(service), service.replica_data
+    if data_hold.is_held(service) and data and (revision := store.revisions.get(data.revision_id)):
+        # It starts and scales with the revision that has its data.
+        spec = msgspec.structs.replace(service.spec, task_template=revision.template)
+        serving = msgspec.structs.replace(service, spec=spec, revision_id=revision.id, update_status=None)
+        view = PendingView(store)
+        view.put(serving)
+        return outcome.report(view, serving, reading.judge_again(view, serving, change, now), now)
+    if change.kind in (ChangeKind.RETRY, ChangeKind.RUN):
+        asked_at = max(asked_at, change.requested_at)
+    return outcome.follow_request(store, service, asked_at, now)
 
 
 def _has_surplus(view: View, service: Service) -> bool:

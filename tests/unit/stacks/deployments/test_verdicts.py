@@ -1,9 +1,11 @@
 """When a release fails or succeeds, and what a waiting client reads, with and without stored results."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.store.snapshots import SnapshotView
 from tests.unit.stacks.deployments.shop import GLOBAL, JOB, NOWHERE, SECOND, STACK, spec
 
 DEADLINE = {"update.progress-deadline": "20s"}
@@ -369,3 +371,30 @@ def test_deployment_ends_although_the_previous_release_has_dropped_its_numbers(s
     last = replace(last, services={name: replace(one, change=0) for name, one in last.services.items()})
     shop.put(replace(shop.get_service("web"), change=None), replace(stack, deployments=(*earlier, last)))
     assert (shop.wait(change)["State"], shop.get_result().state) == (state, state)
+
+
+def test_start_that_follows_a_scaling_is_awaited_with_it(shop):
+    shop.release(web="web:1", api="web:1")
+    shop.control("stop")
+    shop.sleep(2)
+    body = {
+        "Change": shop.control("scale", Replicas={"shop_web": 2})["Change"],
+        "Services": ["shop_web", "shop_api"],
+    }
+    shop.sleep(1)
+    shop.control("start")
+    states = []
+    for _ in range(2):
+        states.append(shop.call("POST", "/swarm-agent/services/control/progress", body)["Outcome"]["State"])
+        shop.sleep(8)
+    assert states == ["pending", "succeeded"]
+
+
+def test_numbers_of_changes_are_no_part_of_a_stacks_digest(shop):
+    shop.release(web="web:1")
+    shop.deploy(web="web:2", guarded=True)
+    stack = shop.store.stacks.get("shop")
+    encoded = msgspec.msgpack.encode(stack).replace(b"\xa6change", b"\xa6unread")
+    dropped = msgspec.msgpack.decode(encoded, type=type(stack))
+    assert dropped != stack
+    assert len({sum(SnapshotView(1, 1, 9, [[row]]).digests()) for row in (stack, dropped)}) == 1

@@ -27,7 +27,7 @@ MANAGER_API = ManagerApi(
         **diagnostics.COMMANDS,
     },
     admission=ADMISSION,
-    questions={**stacks.QUESTIONS, **data.QUESTIONS, **diagnostics.QUESTIONS},
+    questions={**data.QUESTIONS, **diagnostics.QUESTIONS},
     serve_draft=serving.serve,
     task_warnings=(format_task_warning,),
     authorizer=AUTHORIZER,

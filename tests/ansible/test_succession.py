@@ -1,20 +1,17 @@
 """Services of the lists take each other's place in one write."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _kept_volumes
 
-from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects import features
 from tests.ansible import test_outcomes, test_workloads
 from tests.ansible.test_recommended_defaults import mount_suggested
 from tests.ansible.test_workloads import PORT, service, stack
 from tests.lib.fake_engine import Program
-from tests.lib.sim_host import ApiError
 
 swarm, lists = test_outcomes.swarm, test_workloads.lists
 
 OTHER_PORT = {"published_port": 8081, "target_port": 80}
 RECOMMENDED = {"swarm-agent.defaults": "recommended"}
-PLAN = "/swarm-agent/services/plan"
 
 
 @pytest.fixture(autouse=True)
@@ -178,27 +175,3 @@ def test_rename_keeps_an_anonymous_volume(lists):
     lists.converge(services=[service("old", publish=[PORT], mounts=[{"type": "volume", "target": "/data"}])])
     lists.converge(services=[service("new", publish=[PORT])], prune=True)
     assert [name[:9] for name in lists.swarm.cluster["m1"].engine.volumes] == ["old_data-"]
-
-
-@pytest.mark.parametrize(
-    ("body", "error"),
-    [
-        ({"Dropped": "web"}, "invalid request for a plan"),
-        ({"Entries": [{"Name": "a", "Services": [{}]}]}, "needs a name"),
-        (
-            {"Entries": [{"Name": "a", "Services": [{"Name": "a", "Labels": {"swarm-agent.typo": ""}}]}]},
-            "typo",
-        ),
-    ],
-)
-def test_invalid_plan_is_refused(lists, body, error):
-    with pytest.raises(ApiError, match=error):
-        lists.call("POST", PLAN, body)
-
-
-@pytest.mark.parametrize("is_global", [False, True])
-def test_collection_recognizes_the_names_of_kept_volumes(is_global):
-    source = kept_volumes.build_name("shop_web", "/var/www", is_global=is_global)
-    mounts = [{"Source": source, "Target": "/var/www"}, {"Source": "shop_web_data", "Target": "/data"}]
-    spec = {"Name": "shop_web", "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}}
-    assert _kept_volumes.list_kept(spec) == {"/var/www": source}

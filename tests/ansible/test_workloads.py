@@ -121,7 +121,7 @@ def test_unchanged_service_costs_few_requests(lists, monkeypatch):
         return len(urls)
 
     one = count_requests([service()])
-    assert count_requests([service(), service("api")]) <= one + 6
+    assert count_requests([service(), service("api")]) <= one + 3
 
 
 def test_unchanged_service_is_awaited_until_it_has_converged(lists):
@@ -455,6 +455,25 @@ def test_same_task_on_another_manager_is_no_conflict(swarm, monkeypatch, module,
     monkeypatch.setattr(swarm, "exchange", race)
     result = swarm.run(module, **options, state=state)
     assert not result.get("failed"), result["msg"]
+
+
+def test_check_mode_skips_only_what_an_earlier_task_may_complete(lists):
+    secrets, user = [{"name": "key", "data_src": "/missing"}], service(secrets=[{"secret_name": "key"}])
+    result = lists.run(check=True, secrets=secrets, services=[user])
+    assert (result.get("msg"), result["changes"]) == (None, ["create secret key", "create service web"])
+    assert lists.run(check=True, services=[user])["failed"]
+
+
+@pytest.mark.parametrize("check", [False, True])
+def test_agent_without_drafts_gets_no_write(lists, monkeypatch, check):
+    def exchange(method, url, *more):
+        assert method == "GET" or url.startswith("/swarm-agent/drafts/")
+        if "/drafts/" not in url:
+            return lists.exchange(method, url, *more)
+        return SimpleNamespace(status=404, getheader=lambda _name: None), b'{"message": "page not found"}'
+
+    monkeypatch.setattr(lists.swarm, "exchange", exchange)
+    assert "swarm.cluster.upgrade" in lists.run(check=check, services=[service()])["msg"]
 
 
 def test_check_mode_lists_all_entries_for_a_new_swarm(lists):

@@ -20,11 +20,11 @@ class Conflict(msgspec.Struct, frozen=True, order=True, rename="pascal"):
     """What stands in the way of a request, for clients that act on it.
 
     ``kind`` is, for ``missing``: secret, config, network, volume, image, backup target or hosts; for
-    ``in_use``: port, route or certificate; for ``exchange``: service; otherwise data. ``holder``: the name of
-    the other service, unless it is hidden.
+    ``in_use``: port, route or certificate; otherwise data. ``holder``: the name of the other service,
+    unless it is hidden.
     """
 
-    reason: Literal["missing", "in_use", "second_writer", "empty_start", "exchange"]
+    reason: Literal["missing", "in_use", "second_writer", "empty_start"]
     kind: str
     name: str
     holder: str = ""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import functools
 import ipaddress
-from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from swarm_agent.core.objects import ports
@@ -38,10 +37,6 @@ def name_is_taken(rows: Rows[Any], name: str, own_id: str = "") -> bool:
 def taken_port(services: Rows[Service], wanted: Service, stored: Service | None) -> TakenPort | None:
     """A conflict of ``wanted`` with the ports of other services. An ingress port conflicts with any other use of its number, a host-mode port
     only with ingress ports. What ``stored``, the row that it replaces, publishes already is not checked again."""
-    return next(list_taken_ports(services, wanted, stored), None)
-
-
-def list_taken_ports(services: Rows[Service], wanted: Service, stored: Service | None) -> Iterator[TakenPort]:
     has = frozenset(map(_claim, ports.of_service(stored))) if stored is not None else frozenset()
     claims: dict[str, frozenset[tuple[PortKey, str]]] = {}  # by service; each may have thousands
     for port in ports.of_service(wanted):
@@ -56,24 +51,20 @@ def list_taken_ports(services: Rows[Service], wanted: Service, stored: Service |
                 claims[other.id] = frozenset(map(_claim, ports.of_service(other)))
             for their_mode in ("ingress", "host"):
                 if (key, their_mode) in claims[other.id] and "ingress" in (mode, their_mode):
-                    yield TakenPort(key, their_mode, other)
+                    return TakenPort(key, their_mode, other)
+    return None
 
 
 def find_taken_route(
     services: Rows[Service], wanted: Service, stored: Service | None
 ) -> tuple[str, Service] | None:
     """Return a host name with its path that ``wanted`` adds to ``stored``, and the service that has it."""
-    return next(list_taken_routes(services, wanted, stored), None)
-
-
-def list_taken_routes(
-    services: Rows[Service], wanted: Service, stored: Service | None
-) -> Iterator[tuple[str, Service]]:
     kept = list_claims(stored.spec.labels) if stored is not None else ()
     for host, path in list_claims(wanted.spec.labels):
         for other in services.by("http-host", host) if (host, path) not in kept else ():
             if other.id != wanted.id and (host, path) in list_claims(other.spec.labels):
-                yield host + path, other
+                return host + path, other
+    return None
 
 
 def exceeds_route_limit(services: Rows[Service], wanted: Service, stored: Service | None) -> bool:

@@ -54,7 +54,7 @@ def check_service(view: View, service: Service) -> None:
             )
 
 
-def list_other_certificates(view: View, service: Service) -> Iterator[tuple[str, Service, str]]:
+def _list_other_certificates(view: View, service: Service) -> Iterator[tuple[str, Service, str]]:
     """Yield each host name for which another service has another certificate, with that service and value."""
     for host, label in list_certificate_labels(service.spec.labels).items():
         source = service.spec.labels[label]
@@ -67,7 +67,7 @@ def list_other_certificates(view: View, service: Service) -> Iterator[tuple[str,
 
 def _check_certificate_source(view: View, service: Service) -> None:
     """Services that share a host name share its certificate."""
-    for host, other, theirs in list_other_certificates(view, service):
+    for host, other, theirs in _list_other_certificates(view, service):
         label = list_certificate_labels(service.spec.labels)[host]
         is_hidden = describe_outsider(view, service.spec.labels, other)
         value = "another value" if is_hidden else f"the value {theirs}"  # it can name a secret

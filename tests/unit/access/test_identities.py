@@ -283,7 +283,7 @@ def test_audit_log_names_the_identity_and_has_its_refusals(tmp_path):
     play(tmp_path, story)
 
 
-def test_deployer_neither_plans_with_nor_replaces_a_foreign_service(tmp_path):
+def test_deployer_cannot_replace_a_foreign_service(tmp_path):
     async def story(home):
         await plant_markers(home, tmp_path)
         clients, services = Clients(home.backend), home.backend.store.services
@@ -294,12 +294,6 @@ def test_deployer_neither_plans_with_nor_replaces_a_foreign_service(tmp_path):
             "ContainerSpec": {"Image": "shop/web:1"},
             "Networks": [{"Target": "shop_net"}],
         }
-        plan = {
-            "Entries": [{"Name": "new", "Services": [spec], "Stack": FOREIGN}],
-            "Prunable": [foreign.spec.name],
-        }
-        status, answer = await clients.call("deployer", "POST", "/swarm-agent/services/plan", plan)
-        assert (status, FOREIGN in str(answer)) == (200, False)
         for path, body in (("/services/create", spec), ("/swarm-agent/stacks/shop/deploy", {"Spec": {}})):
             assert (await clients.call("deployer", "POST", f"{path}?replace={foreign.id}", body))[0] == 404
         status, answer = await clients.call("deployer", "POST", f"/services/create?replace={own.id}", spec)

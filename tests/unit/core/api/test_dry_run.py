@@ -109,7 +109,6 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/plan",
         "/swarm-agent/drafts/x",
         "/swarm-agent/drafts/x/(?P<path>.+)",
-        "/swarm-agent/services/plan",
         "/swarm-agent/volumes/x/restore-plan",
         "/swarm-agent/rebalance",
         "/swarm-agent/departures",  # takes plan=1

@@ -49,7 +49,7 @@ def ask(module: Any, client: Client, kind: str, body: Json, headers: Mapping[str
         )
     except ApiError as error:
         # An earlier release passes the unknown route to the engine, or refuses it to other roles.
-        if error.status and not client.is_accepted and "warnings" not in error.body:
+        if error.status in (403, 404) and not client.is_accepted and "warnings" not in error.body:
             raise ApiError(
                 "this module needs swarm-agent 0.14 or later on the manager: run the playbook "
                 "swarm.cluster.upgrade",

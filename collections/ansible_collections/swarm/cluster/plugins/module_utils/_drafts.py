@@ -59,7 +59,8 @@ def _open(client: Client, path: str, query: Json | None = None) -> Json:
     try:
         return dict(client.call("PUT", path, query))
     except ApiError as error:
-        if error.status != 404:
+        # An earlier release passes the unknown route to the engine, or refuses it to other roles.
+        if error.status not in (403, 404) or client.is_accepted:
             raise
         raise ApiError(
             "this task needs agents of 0.14 or later: run the playbook swarm.cluster.upgrade"

@@ -54,6 +54,7 @@ class Streamed(msgspec.Struct):
 
 
 HANDED_OVER = object()
+_GENERAL_CAUSES: dict[int, str] = {400: Cause.INVALID, 403: Cause.DENIED, 404: Cause.NOT_FOUND}
 _STATUSES = frozenset(map(int, http.HTTPStatus))
 
 
@@ -92,7 +93,7 @@ class HttpError(UserError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.http_status = status
-        self.general_cause = {400: Cause.INVALID, 403: Cause.DENIED, 404: Cause.NOT_FOUND}.get(status, "")
+        self.general_cause = _GENERAL_CAUSES.get(status, "")
 
 
 def error_response(err: SwarmError) -> Response:

@@ -33,7 +33,7 @@ class OwningModule(PlaybookModule):
         except Invalid as error:
             self.fail_json(f"{self._label}: {error}", path=error.path)
         except _client.ApiError as error:
-            self.fail_json(f"{self._label}: {error}", status=error.status)
+            self.fail_json(f"{self._label}: {error}", status=error.status, cause=error.cause)
 
     def _finish_claim(self, *, has_failed: bool) -> str:
         claim, self._claim = self._claim, None

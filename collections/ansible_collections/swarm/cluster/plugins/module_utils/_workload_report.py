@@ -43,6 +43,7 @@ class Report:
     def __init__(self) -> None:
         self.changes: list[str] = []
         self.errors: list[str] = []
+        self.cause = ""  # the code of the first refusal
         self.awaited: list[str] = []
         self.resume: Json | None = None
         self._diffs: list[Json] = []
@@ -120,4 +121,5 @@ class Report:
             **({"msg": "\n".join(self.errors)} if self.errors else {}),
         }
         resume = {"resume": _mask_state(self.resume, secrets)} if self.resume else {}
-        return {**names, **mask_secrets(result, secrets), **resume, "changed": bool(self.changes)}
+        cause = {"cause": self.cause} if self.errors and self.cause else {}
+        return {**names, **mask_secrets(result, secrets), **resume, **cause, "changed": bool(self.changes)}

@@ -218,7 +218,7 @@ class MaintenanceModule:
 
     def select_stateful(self, services: list[Json]) -> list[Json]:
         """Return the services to wait for after the maintenance, from fields that agents of 0.13 have too."""
-        names = set()
+        names: set[str] = set()
         for volume in self.client.get("/swarm-agent/volumes"):
             own = (one for one in volume["Claims"] if one["NodeID"] == self.node_id and not one["Deleted"])
             names.update(claim["Service"] for claim in own if claim["Awaited"])

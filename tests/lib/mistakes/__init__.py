@@ -1,0 +1,1 @@
+"""Ordinary mistakes in a declaration, and the three ways to declare services."""

@@ -32,7 +32,7 @@ def test_repetition_with_force_ends_the_wait(project, command, service):
     project.succeed(f"{command} --detach")
     project.sleep(5)
     assert is_running(project, container)
-    assert "interrupts it" in project.succeed(f"{command} --detach --force").err
+    assert "interrupts it" in project.succeed(f"{command} --force").err
     project.sleep(5)
     assert not is_running(project, container)
 

@@ -37,13 +37,19 @@ def _read(main: Path) -> ContainerActivity:
     """Count only the sockets that the processes hold, because the network may be the host's."""
     namespace, commands = (main / "ns/pid").readlink(), []
     held: set[str] = set()
-    for process in (one for one in _PROC.iterdir() if one.name.isdigit()):
-        with contextlib.suppress(OSError):  # it has ended
-            if (process / "ns/pid").readlink() == namespace:
-                commands.append(tuple(os.fsdecode((process / "cmdline").read_bytes()).split("\0")[:-1]))
-                held.update(_list_open(process / "fd"))
+    for process in _list_processes(namespace):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+            commands.append(tuple(os.fsdecode((process / "cmdline").read_bytes()).split("\0")[:-1]))
+            held.update(_list_open(process / "fd"))
     listeners = (one for inode, one in _list_listeners(main / "net") if f"socket:[{inode}]" in held)
     return ContainerActivity(tuple(commands), tuple(listeners))
+
+
+def _list_processes(namespace: Path) -> Iterator[Path]:
+    for process in (one for one in _PROC.iterdir() if one.name.isdigit()):
+        with contextlib.suppress(OSError):
+            if (process / "ns/pid").readlink() == namespace:
+                yield process
 
 
 def _list_open(folder: Path) -> Iterator[str]:

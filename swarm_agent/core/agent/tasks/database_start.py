@@ -29,7 +29,6 @@ from swarm_agent.core.objects.databases.catalogue import PRODUCTS, DatabaseProdu
 from swarm_agent.core.objects.databases.server_data import is_database_path
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.specs import ContainerSpec
-from swarm_agent.core.system import slowness
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import wait_for_event
 
@@ -37,6 +36,7 @@ log = logging.getLogger(__name__)
 
 POLL_S = (0.05, 1.0)
 READ_S = 10.0
+MAX_REFUSALS = 5  # a security module may hide the processes from the agent
 _ENTRYPOINT = re.compile(r"(ba|a|da)?sh (-[abd-z]+ )*\S*entrypoint\S*( .*)?", re.DOTALL)
 
 
@@ -77,20 +77,26 @@ class DatabaseStart:
 
     async def wait(self, pid: int, interrupt: asyncio.Event, timeout: StartTimeout) -> bool:
         """Return True once the server listens, or False once ``interrupt`` is set."""
-        while not is_serving(self._product, await self._observe(pid), is_late=timeout.left_s is None):
+        refusals = 0  # in a row, because the kernel also refuses for a process that is just ending
+        while refusals < MAX_REFUSALS:
+            try:
+                if is_serving(self._product, await self._observe(pid), is_late=timeout.left_s is None):
+                    return True
+                refusals = 0
+            except OSError as err:
+                log.debug("cannot read the sockets of process %d: %s", pid, err)
+                refusals += isinstance(err, PermissionError)
             if await wait_for_event(interrupt, next(self._delays)):
                 return False
+        log.warning(
+            "this host forbids reading the sockets of process %d, so its database counts as ready", pid
+        )
         return True
 
     async def _observe(self, pid: int) -> ContainerActivity:
         """A read that hangs is awaited again, because its thread cannot be ended."""
         self._reading = self._reading or asyncio.ensure_future(self._read(pid))
-        try:
-            async with slowness.timeout(READ_S):
-                return await asyncio.shield(self._reading)
-        except OSError as err:
-            log.debug("cannot read the sockets of process %d: %s", pid, err)
-            return ContainerActivity()
-        finally:
-            if self._reading.done():
-                self._reading = None
+        if not (await asyncio.wait([self._reading], timeout=READ_S))[0]:
+            raise TimeoutError
+        finished, self._reading = self._reading, None
+        return finished.result()

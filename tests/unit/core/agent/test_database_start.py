@@ -91,6 +91,19 @@ def test_failed_read_is_repeated_and_one_that_hangs_is_not(monkeypatch):
     assert reads == [7, 7]
 
 
+def test_database_that_may_not_be_observed_does_not_stay_unready(monkeypatch):
+    monkeypatch.setattr(database_start, "POLL_S", (0.001, 0.001))
+
+    async def read(pid):
+        raise PermissionError
+
+    async def story():
+        start = DatabaseStart(PRODUCTS["redis"], read)
+        assert await start.wait(7, asyncio.Event(), StartTimeout({}, has_data=True))
+
+    asyncio.run(story())
+
+
 def test_listeners_are_read_from_the_kernel(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as tcp, socket.socket(socket.AF_UNIX) as unix:
         unix.bind(path := str(tmp_path / "a b"))

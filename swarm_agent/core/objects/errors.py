@@ -19,7 +19,7 @@ UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeError, RecursionError)
 class Conflict(msgspec.Struct, frozen=True, order=True, rename="pascal"):
     """What stands in the way of a request, for clients that act on it.
 
-    ``kind`` is, for ``missing``: secret, config, network, volume, image, backup target or hosts; for
+    ``kind`` is, for ``missing``: secret, config, network, volume, image, file, backup target or hosts; for
     ``in_use``: port, route or certificate; otherwise data. ``holder``: the name of the other service,
     unless it is hidden.
     """

@@ -75,6 +75,7 @@ class Reading:
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.notes: dict[Remark, None] = {}  # advice, which does not fail --strict
         self.needed: dict[str, None] = {}
+        self.absent: dict[str, None] = {}  # the required files that the client does not have
         # By each ignored x- key and its place: the path of the first mapping that has it, or "include".
         self.ignored_extensions: dict[tuple[Place, str], str] = {}
         self.has_inactive = False  # whether a service is left out because of its profiles
@@ -121,6 +122,7 @@ class Reading:
             return None
         data = self.sources.contents[path]
         if data is None and required:
+            self.absent[path] = None
             raise ComposeError(place, f"there is no file {path}")
         self.input.charge(place, 1, len(data or b""))
         return data

@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.errors import Conflict, InvalidSpec
 from swarm_agent.core.objects.labels.recommended import DOCKER, RECOMMENDED
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
@@ -79,7 +79,10 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     if reading.needed:
         raise FilesNeeded(tuple(reading.needed))
     if reading.errors:
-        raise BadProject(tuple(reading.errors))
+        refusal = BadProject(tuple(reading.errors))
+        if reading.absent:  # the other errors may follow from that
+            refusal.with_conflicts(*(Conflict("missing", "file", path) for path in reading.absent))
+        raise refusal
     return stack
 
 

@@ -63,7 +63,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         body["EnvFiles"] = [os.path.abspath(os.path.join(folder, os.path.expanduser(path))) for path in env_files]
         contents.update((path, _content(path)) for path in body["EnvFiles"])
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
-    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread):
+    with _env_files.explain_errors(unread), _notice_missing_files(on_host=not folder):
         def find(images):
             return find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
 
@@ -84,14 +84,13 @@ def _is_text(item):
 
 
 @contextlib.contextmanager
-def _notice_missing_files(body, on_host):
-    """Tell apart a refusal that names a file which was asked for and does not exist."""
+def _notice_missing_files(on_host):
+    """Tell apart a refusal for a file that this host lacks, which an earlier task may create."""
     try:
         yield
-    except (ApiError, Invalid) as error:
-        absent = [os.path.basename(path) for path, content in body["Contents"].items() if content is None]
-        if on_host and any(name in str(error) for name in absent):
-            raise MissingFile("compose", str(error).removeprefix("compose: ")) from error
+    except ApiError as error:
+        if on_host and any(one["Kind"] == "file" for one in error.conflicts):
+            raise MissingFile("compose", str(error)) from error
         raise
 
 

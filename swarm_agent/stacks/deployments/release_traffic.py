@@ -322,7 +322,8 @@ def _is_replacing_tasks(view: View, service: Service) -> bool:
     if service.update_status is None or service.update_status.state != "updating":
         return False
     tasks = [task for task in view.tasks.by("service", service.id) if task.node_id and at_work(task)]
-    return not tasks or not all(task.ready and up_to_date(view, task) for task in tasks)
+    replaced = {task.slot_key for task in tasks if task.ready and up_to_date(view, task)}
+    return not tasks or any(task.slot_key not in replaced for task in tasks)  # the last old task may linger
 
 
 def _select_route(route: HttpRoute, streaks: Sequence[RequestStreak]) -> list[RequestStreak]:

@@ -506,6 +506,15 @@ def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():
 
 
 @pytest.mark.slow
+def test_backend_that_starts_first_is_watched_after_its_last_old_task_has_stopped():
+    async def story(c):
+        bad = build_backend("errors:1", UpdateConfig={"Order": "start-first", "FailureAction": "rollback"})
+        assert (await deploy(c, "web:1", FAIL, peers=[bad]))[0] == "rolled back"
+
+    play_with_backend("web:1", FAIL, story)
+
+
+@pytest.mark.slow
 def test_backend_fails_a_deployment_in_which_the_old_routed_task_fails_too():
     async def story(c):
         c["m1"].engine.registry["slow:1"] = Program(listens_after_s=10)

@@ -41,9 +41,11 @@ from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import format_update_stop
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.change_records import ChangeKind, ChangeState, ServiceChange
 from swarm_agent.core.objects.stored.records import Revision, Service, Task, UpdateStatus
+from swarm_agent.core.store import View
 
 FailedSlots = Mapping[int | str, verdict.Verdict]
 
@@ -267,7 +269,10 @@ def _complete(tx: Transaction, service: Service, progress: UpdateProgress, faile
     others = [(slot, slot.task) for slot in progress.slots if slot.task and slot.key not in failed]
     if 0 in ends or any(slot.old for slot, _ in others):
         return
-    until = max([0, *ends, *progress.running.values()]) + get_settings(service).monitor
+    starts, monitor = [*ends, *progress.running.values()], get_settings(service).monitor
+    until = max(starts, default=0) + monitor
+    if starts and _hides_errors(tx.view, service):
+        until = max(until, min(starts) + monitor + verdict.MIN_MONITOR)
     if any(slot.is_tried and count_failures(tx.view, task, tx.now) for slot, task in others):
         until = max(until, tx.now + verdict.POLL)
     if tx.now < until:
@@ -281,6 +286,14 @@ def _complete(tx: Transaction, service: Service, progress: UpdateProgress, faile
         message += status.note
         status = replace(status, stored_cause=None)
     _set_status(tx, service, replace(status, state=state, message=message, completed_at=tx.now))
+
+
+def _hides_errors(view: View, service: Service) -> bool:
+    """Return whether it may be a route's backend, whose errors show only after its last old task's stop."""
+    stack = service.spec.labels.get(STACK_LABEL)
+    if not stack or get_settings(service).order != "start-first" or options(service.spec.labels).routes:
+        return False
+    return any(options(peer.spec.labels).routes for peer in view.services.by("stack", stack))
 
 
 def _set_status(tx: Transaction, service: Service, status: UpdateStatus) -> Service:

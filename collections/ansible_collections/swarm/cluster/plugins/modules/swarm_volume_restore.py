@@ -290,7 +290,7 @@ def restore_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     if not requests:
         return unchanged
     body: _volumes.Json = dict(next(iter(requests.values())).body, DryRun=volumes.is_dry_run)
-    wanted = dict.fromkeys(requests, body.pop("Backup", "latest"))
+    wanted = dict.fromkeys(requests, str(body.pop("Backup", "latest")))
     groups = backups.start_joint_restore(volumes.client, volumes.module.params["stack"], wanted, body)
     errors = []
     for name, started in groups.items():

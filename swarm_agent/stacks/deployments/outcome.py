@@ -258,11 +258,15 @@ def _follow_deployment(
 
 
 def _follow_deployed(view: View, service: Service, deployed: DeployedService, now: int) -> ChangeOutcome:
-    """A stored success stays, even if a later retry fails."""
-    outcome = follow(view, service, reading.get_number(service, deployed), now)
-    has_succeeded = deployed.result is not None and deployed.result.state == SUCCEEDED
-    is_final = has_succeeded and outcome.state != SUPERSEDED
-    return ChangeOutcome(SUCCEEDED, service=outcome.service) if is_final else outcome
+    """A stored success stays, even if a later retry fails. Until it is stored, it must still hold."""
+    outcome, result = follow(view, service, reading.get_number(service, deployed), now), deployed.result
+    if result is not None and result.state == SUCCEEDED and outcome.state != SUPERSEDED:
+        return ChangeOutcome(SUCCEEDED, service=outcome.service)
+    if outcome.state != SUCCEEDED:
+        return outcome
+    if result is not None and result.state == FAILED:
+        return _recall(outcome.service, result)
+    return report(view, service, reading.read_present(view, service, now), now)
 
 
 def _awaits_history(deployment: Deployment, outcome: ChangeOutcome, *, is_latest: bool) -> bool:
@@ -275,12 +279,15 @@ def _awaits_history(deployment: Deployment, outcome: ChangeOutcome, *, is_latest
 
 
 def _recall_failure(deployment: Deployment) -> ChangeOutcome:
-    name = deployment.blamed
-    result = results.get_results(deployment).get(name) or ServiceResult(state=FAILED, deployment=0)
-    reason = result.reason or StateReason.UPDATE_FAILED
-    return ChangeOutcome(
-        FAILED, reason, deployment.message, name, result.task_id, (), result.cause, result.route
+    result = results.get_results(deployment).get(deployment.blamed) or ServiceResult(
+        state=FAILED, deployment=0
     )
+    return _recall(deployment.blamed, result)._replace(message=deployment.message)
+
+
+def _recall(name: str, result: ServiceResult) -> ChangeOutcome:
+    reason = result.reason or StateReason.UPDATE_FAILED
+    return ChangeOutcome(FAILED, reason, result.message, name, result.task_id, (), result.cause, result.route)
 
 
 def _await_rollback(

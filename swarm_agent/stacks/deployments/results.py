@@ -4,6 +4,7 @@ Only the latest deployment is reviewed. A service that it did not change inherit
 still followed when the next deployment has begun. For each service, the first rule decides:
 
 1. A pending result takes the decision of the release's record. A success without evidence is unproven.
+   It must still hold when it is stored, so a crash counts while the deployment waits for other services.
 2. A client has rolled the service back from the release: failed.
 3. A client has changed, removed or stopped it: a pending result becomes unproven, and any other stays.
 4. A success is final. Any other result follows the present, so a release that works later becomes a success.
@@ -233,7 +234,11 @@ def _find_decision(view: View, service: Service, deployed: DeployedService, now:
     own = [one for one in own if one.revision_id in revisions]
     if own and options(service.spec.labels).schedule is not None:
         return replace(change, state=SUCCEEDED, evidence=ChangeEvidence.NONE.value)
-    return next((one for one in own if not one.is_pending or one.kind == ChangeKind.STOP), None)
+    decided = next((one for one in own if not one.is_pending or one.kind == ChangeKind.STOP), None)
+    if decided is not change or change.state != SUCCEEDED:
+        return decided
+    present = reading.read_present(view, service, now)
+    return None if present.is_pending else present if present.has_failed else change
 
 
 def _follow_present(view: View, service: Service, deployed: DeployedService, now: int) -> ServiceResult:

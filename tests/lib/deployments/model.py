@@ -53,10 +53,6 @@ def without_job(services: Services) -> Services:
     return {name: one for name, one in services.items() if name != JOB}
 
 
-def has_data(service: Service) -> bool:
-    return bool(service.volume) or service.image in STORE_IMAGES
-
-
 def is_release(process: Process, name: str, service: Service) -> bool:
     return (process.service, process.image, process.release) == (name, service.image, service.release)
 
@@ -423,9 +419,11 @@ class Model:
         name, one = kept[1], self.live[kept[1]]
         has_run = self.swarm.images[name, one.image]
         states = (*(it.services for it in self.history.values()), *(it.services for it in self.steps))
-        is_new = any(name in state and state[name].image != one.image for state in states)
+        earlier = [state[name] for state in states if name in state]
+        is_new = any(it.image != one.image for it in earlier)
+        has_data = any(it.volume or it.image in STORE_IMAGES for it in (one, *earlier))  # the latter is kept
         rule = "only a new image on data prevents a rollback"
-        require(is_new and has_data(one) and has_run, rule, self.describe(result))
+        require(is_new and has_data and has_run, rule, self.describe(result))
         if not one.is_broken:
             self.exception = "another service may fail just before or after a new image has started"
         return True

@@ -332,7 +332,7 @@ def test_prune_alone_reports_on_the_release_before_it(is_repaired, guarded):
         if is_repaired:  # as if the old service had locked its data
             engine = c["m1"].engine
             engine.registry["brief:1"] = engine.images["brief:1"] = Program()
-        body = {"Spec": {"Services": [new]}, "Prune": True, "RollbackOnFailure": guarded}
+        body = {"Spec": {"Services": [new]}, "Prune": True, "Retry": True, "RollbackOnFailure": guarded}
         for _attempt in range(2):
             outcome = await wait(c, (await c.api("POST", f"{STACK}/deploy", body))["Change"])
             assert outcome["State"] == ("succeeded" if is_repaired else "failed")

@@ -112,20 +112,6 @@ def test_crash_before_the_deployment_ends_counts_unless_the_task_recovers(recove
 
 
 @pytest.mark.slow
-def test_success_is_taken_back_after_an_early_crash_also_once_it_is_superseded():
-    async def story(c):
-        c["m1"].engine.registry["worker:1"] = Program(runs_s=20, exit_code=1)
-        await start(c, *pair("web:1", "web:1"))
-        assert (await release(c, *pair("worker:1", "web:1")))["State"] == "succeeded"
-        await release(c, *pair("worker:1", "web:2"))
-        await asyncio.sleep(80)
-        assert read_stored(c, 2)["api"] == read_stored(c, 3)["api"] == ("failed", "task_ended")
-        assert (await preview(c))["To"] == 1
-
-    play(story)
-
-
-@pytest.mark.slow
 def test_release_that_was_replaced_before_it_had_worked_is_skipped(monkeypatch):
     monkeypatch.setattr("swarm_agent.cli.stacks.history.is_terminal", lambda: True)
 

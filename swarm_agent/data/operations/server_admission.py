@@ -9,6 +9,7 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.scheduler.start_order import START_FIRST, get_stated_order
+from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.directories import (
     OWN_VOLUME,
@@ -23,7 +24,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.core.objects.stored.records import Node, Service, Task
-from swarm_agent.core.store import View
+from swarm_agent.core.store import View, slot_index_key
 from swarm_agent.data.map import homes, servers
 
 _MAX_SLOTS = 100  # that are compared; the scheduler checks all
@@ -109,10 +110,19 @@ def _describe_replicas(view: View, service: Service) -> str:
     return f"{cause}: {servers.ONE_REPLICA}" if is_together or 0 < len(nodes) < count else ""
 
 
+def _has_copy(view: View, service: Service, mount: Mount) -> bool:
+    """Return whether the first replica has run with this mount. One that only gains it has no copy yet."""
+    task = _sketch_tasks(service)[0]
+    if mount.type != "volume":
+        return servers.has_run(view, task)
+    ran = slot_volumes.list_ran(view.tasks.by("slot", slot_index_key(service.id, task.slot_key)))
+    claimed = {claim.volume for claim in view.volume_claims.by("slot", (task.service_name, task.slot))}
+    return mount.source in claimed.union(*(get_mounts(view, one) for one in ran))
+
+
 def _describe_other_service(view: View, service: Service, own: dict[ServerDirectory, Mount]) -> str:
     nodes = _list_nodes(view, service)
     copies = [*servers.list_copies(view, own), *servers.list_owners(view, service, own)]
-    has_own = servers.has_run(view, _sketch_tasks(service)[0]) and not defaults.is_global(service.spec)
     for revision in servers.list_revisions(view, own):
         other = view.services.get(revision.service_id)
         if other is None or other.id == service.id:
@@ -121,7 +131,8 @@ def _describe_other_service(view: View, service: Service, own: dict[ServerDirect
         used = used or (_list_nodes(view, other) if _count(view, other) else [])
         for directory in sorted(own.keys() & _list_all(other).keys()):
             is_shared = any(servers.is_shared_on(node, directory, own[directory]) for node in used)
-            is_near = not (has_own or servers.has_own_copies(service)) and any(n in nodes for n in used)
+            has_own = servers.has_own_copies(service) or _has_copy(view, service, own[directory])
+            is_near = not has_own and any(n in nodes for n in used)
             if is_shared or is_near:
                 stack = service.spec.labels.get(STACK_LABEL)
                 is_hidden = stack and other.spec.labels.get(STACK_LABEL) != stack

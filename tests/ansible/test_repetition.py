@@ -122,5 +122,8 @@ def test_keys_go_to_the_routes_of_the_leader():
     }
     for route in (one for one in ROUTES if one.method not in ("GET", "HEAD")):
         is_at_leader = route.where in (Where.LEADER, Where.DRY_RUN) or route.path in passed_on
-        target = route.path.format(id="x", exec="y") + "?a=b"
+        target = route.path.format(id="x", exec="y", path="services/create") + "?a=b"
         assert repetition.takes_key(route.method, target) == is_at_leader, route.path
+    outer = "/swarm-agent/drafts/run"
+    assert repetition.takes_key("POST", f"{outer}/swarm-agent/drafts/lists")
+    assert not repetition.takes_key("POST", f"{outer}/swarm-agent/drafts/lists/swarm-agent/compose")

@@ -28,7 +28,6 @@ class Leftovers:
         self.gaps: list[str] = list(module.params["run"]["gaps"])
         self._owner, self._is_pruned = module.params["owner"], module.params["prune"]
         self._declared, self._playbook = module.params["run"]["declared"], module.playbook
-        self._is_check = module.check_mode
         self._client, self._warn = _client.Client.of(module), module.warn
 
     def run(self) -> None:
@@ -62,7 +61,7 @@ class Leftovers:
         return rules.list_undeclared(objects, record.owned, declared, set(record.owned.values()))
 
     def _sweep(self, undeclared: list[SwarmObject], record: Record) -> None:
-        pruner, own = Pruner(self._client, self.report, is_check=self._is_check), []
+        pruner, own = Pruner(self._client, self.report), []
         for one in undeclared:
             playbook = record.owned[one.key].removeprefix(_claims.SOURCE_PREFIX)
             if playbook == self._playbook:

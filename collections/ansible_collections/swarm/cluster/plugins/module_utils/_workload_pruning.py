@@ -38,10 +38,7 @@ def list_needing_stacks(client: Client, kind: str, id_: str, key: str = "Stacks"
 
 
 class Pruner:
-    """``is_check``: the client writes to a simulated draft, in which no deployment gets a result."""
-
-    def __init__(self, client: Client, report: Report, *, is_check: bool = False) -> None:
-        self._is_check = is_check
+    def __init__(self, client: Client, report: Report) -> None:
         self._client = client
         self._report = report
 
@@ -64,24 +61,17 @@ class Pruner:
                 self._report.add_removal(one)
 
     def find_needing_deployment(self, undeclared: SwarmObject) -> str:
-        """Name a last good deployment that uses a secret or config; "" if none does.
-
-        In check mode, that is still the deployment which the run would replace, so it does not count.
-        """
-        if self._is_check or undeclared.kind not in ("secret", "config"):
+        """Name a last good deployment that uses a secret or config; "" if none does."""
+        if undeclared.kind not in ("secret", "config"):
             return ""
         stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id)
         return f"the last good deployment of stack {stacks[0]}" if stacks else ""
 
-    def find_needing_rollback(self, undeclared: SwarmObject, is_replaced: bool) -> str:
-        """Name the rollback that would need a stack's own secret or config; "" if it would not.
-
-        ``is_replaced``: check mode predicts a deployment, after which a rollback chooses the last good one.
-        """
+    def find_needing_rollback(self, undeclared: SwarmObject) -> str:
+        """Name the rollback that would need a stack's own secret or config; "" if it would not."""
         if undeclared.kind not in ("secret", "config"):
             return ""
-        key = "Stacks" if is_replaced else "RollbackStacks"
-        stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id, key)
+        stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id, "RollbackStacks")
         return f"a rollback of stack {undeclared.stack}" if undeclared.stack in stacks else ""
 
     def remove(self, undeclared: SwarmObject) -> str:

@@ -38,7 +38,7 @@ def merge_ports(publish: list[PortOption]) -> list[PortOption]:
 
 def add_labels(found: list[FieldAssignment], options: ServiceSettings, before: Json) -> list[FieldAssignment]:
     """Add both labels to the assignments. Without its option, a label keeps its value."""
-    stated = next((one.value for one in found if one.path == ("Labels",)), {})
+    stated: Json = next((one.value for one in found if one.path == ("Labels",)), {})
     if SECRET_ENV in stated:
         raise Invalid("labels", f"cannot have {SECRET_ENV}: use the option secret_env")
     stored = before.get("Labels") or {}

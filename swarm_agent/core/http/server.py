@@ -148,7 +148,9 @@ class Request:
     async def forward(self, method: str, target: str, body: bytes, headers: Mapping[str, str]) -> Response:
         """Serve another request as if this one's client had sent it. Raises SwarmError."""
         assert self.serve is not None
-        fields = [(name, value.encode("latin-1")) for name, value in {"Host": "agent", **headers}.items()]
+        fields = [
+            (name.encode(), value.encode("latin-1")) for name, value in {"Host": "agent", **headers}.items()
+        ]
         inner = Request(h11.Request(method=method, target=target, headers=fields), None, body)
         inner.client, inner.credential, inner.relayed_for = self.client, self.credential, self.relayed_for
         response: Response = await self.serve(inner)

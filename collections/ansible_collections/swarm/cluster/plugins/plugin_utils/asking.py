@@ -28,7 +28,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables i
 
 Json = dict[str, Any]
 LAUNCHER = "swarm.cluster.swarm_launcher"
-_FOREIGN = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
+_FOREIGN: Json = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
 
 # Ansible imports an action before it forks, so this fills the cache once for all tasks.
 host_sources.collect("_task", "_service_module", "_network_module", "_contents", "_controls", "_claims")

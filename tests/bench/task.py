@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import os
 import resource
 import sys
 import tempfile
@@ -30,7 +31,7 @@ TASKS = 10
 METHOD = """\
 ## An unchanged Ansible task
 
-`./run bench task`, on {machine}.
+`./run bench task`, on {machine}, at a load average of {load:.0f}.
 Medians of {runs} runs, with the range.
 
 | `swarm_service` | `docker_swarm_service` 4.8.5 | ratio |
@@ -108,6 +109,7 @@ def main(words: list[str]) -> None:
     ratios = [ours / peer for ours, peer in zip(found[OURS], found[PEER], strict=True)]
     text = METHOD.format(
         machine=describe_machine(engine=False),
+        load=os.getloadavg()[1],
         runs=runs,
         ours=format_spread(found[OURS], 2, "s"),
         peer=format_spread(found[PEER], 2, "s"),

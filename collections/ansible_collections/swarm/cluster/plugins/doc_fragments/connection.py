@@ -26,5 +26,5 @@ options:
     type: int
     default: 60
 requirements:
-  - Python 3.8 or newer on the host, and nothing else
+  - Python 3.9 or newer on the host, and nothing else
 """

@@ -33,6 +33,8 @@ options:
       - Name of the config.
     type: str
     required: true
+requirements:
+  - swarm-agent 0.14 or later on the manager
 seealso:
   - module: swarm.cluster.swarm_config_info
 author:

@@ -106,6 +106,8 @@ options:
       - The new network has only the specified settings. The diff shows those that are lost.
     type: bool
     default: false
+requirements:
+  - swarm-agent 0.14 or later on the manager
 seealso:
   - module: swarm.cluster.swarm_network_info
 author:

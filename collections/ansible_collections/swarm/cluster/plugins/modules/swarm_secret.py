@@ -35,6 +35,8 @@ options:
       - Name of the secret.
     type: str
     required: true
+requirements:
+  - swarm-agent 0.14 or later on the manager
 seealso:
   - module: swarm.cluster.swarm_secret_info
 author:

@@ -89,6 +89,8 @@ options:
     type: bool
     default: false
     version_added: 0.13.0
+requirements:
+  - swarm-agent 0.14 or later on the manager
 seealso:
   - module: swarm.cluster.swarm_service_info
     description: Read the state of a service and its tasks.

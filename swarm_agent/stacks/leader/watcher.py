@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from swarm_agent.core.objects.commands import FinishDeployment
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import LEADER, PENDING
-from swarm_agent.core.objects.stored.records import Stack
+from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.rpc.messages import CommandReply, Order
-from swarm_agent.core.store import ApplyResult, Group, Put, Store
+from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store
 from swarm_agent.core.system import supervision
 from swarm_agent.core.system.waiting import wait_for_event
 from swarm_agent.stacks.deployments import results
@@ -40,12 +41,20 @@ class DeploymentWatcher:
         self._now = now
 
     async def run(self) -> None:
-        changed = asyncio.Event()
-        unwatch = self._store.watch(lambda _index, _changes: changed.set(), Stack)
+        changed, due = asyncio.Event(), {stack.id for stack in self._store.stacks.all()}
+
+        def notice(_index: int, changes: Sequence[Change]) -> None:
+            due.update(_list_concerned(changes))
+            if due or any(isinstance(change.row, Stack) for change in changes):
+                changed.set()
+
+        unwatch = self._store.watch(notice, Stack, Service)
         try:
             while True:
                 changed.clear()
                 delays = {stack.id: compute_delay_s(stack, self._now()) for stack in self._store.stacks.all()}
+                delays |= dict.fromkeys(due & delays.keys(), INTERVAL_S)
+                due.clear()
                 names = [name for name, delay in delays.items() if delay]
                 if not names:
                     await changed.wait()
@@ -87,6 +96,14 @@ class DeploymentWatcher:
         return (
             stack.is_deploying and results.find_end(store, results.review(store, stack, now), now) is not None
         )
+
+
+def _list_concerned(changes: Sequence[Change]) -> Iterator[str]:
+    """Yield the stacks in which a service's change was opened or decided, as by a rollback on request."""
+    for change in changes:
+        old, new = change.old, change.new
+        if isinstance(new, Service) and old is not None and old.change != new.change:
+            yield from filter(None, [new.spec.labels.get(STACK_LABEL)])
 
 
 def compute_delay_s(stack: Stack, now: int) -> float:

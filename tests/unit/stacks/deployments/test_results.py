@@ -332,3 +332,13 @@ def test_deployment_that_found_a_broken_change_counts_towards_the_five(shop):
             shop.update("api", broken)
         shop.release(web=f"web:{number}", api=broken)
     assert shop.preview()["To"] == 7
+
+
+def test_late_rollback_of_a_service_is_stored_before_a_rotation_hides_it(shop, with_secret):
+    shop.release(web=with_secret("web:1"))
+    shop.release(web=with_secret("web:2"))
+    shop.sleep(70)
+    shop.update("web", with_secret("web:1"), "&rollback=previous")
+    shop.sleep(10)
+    rotate(shop, "web:1", "web:1")
+    assert (shop.get_result().state, shop.get_result().cause) == ("failed", "requested")

@@ -2,6 +2,7 @@
 
 ``Service.registry_auth`` always belongs to the registry of the current image. When the image moves to another
 registry, the credentials move to ``former_logins``, where the remaining tasks and a rollback find them.
+Only those of the last ``MAX_FORMER_LOGINS`` registries are kept.
 """
 
 from __future__ import annotations

@@ -26,9 +26,9 @@ def list_messages(path):
     nodes = list(ast.walk(ast.parse(text))) if LOSSY.search(text) else []
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     strings = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
-    fields = (f"{{{ast.unparse(node.value)}}}" for node in nodes if isinstance(node, ast.FormattedValue))
+    fields = (node.value for node in nodes if isinstance(node, ast.FormattedValue))
     calls = (ast.unparse(node) for node in nodes if isinstance(node, ast.Call) and _is_remedy(node.func))
-    remedies = [*(one for one in fields if "(" not in one), *calls]
+    remedies = [*(f"{{{one.id}}}" for one in fields if isinstance(one, ast.Name)), *calls]
     return [one for one in strings if isinstance(one, str) and " " in one] + remedies
 
 

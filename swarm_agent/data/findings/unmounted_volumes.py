@@ -27,7 +27,10 @@ def list_removal_warnings(view: View, removal: AcceptedRemoval) -> list[str]:
 def list_update_warnings(view: View, accepted: AcceptedService) -> list[str]:
     """Return one warning about the volumes whose mounts an update deletes, unless it is held or confirmed."""
     service = accepted.service
-    confirmed = options(service.spec.labels).leave_data
+    wanted = options(service.spec.labels)
+    if wanted.volume_affinity in ("prefer", "ignore"):  # its data is a cache
+        return []
+    confirmed = wanted.leave_data
     left = {name: on for name, on in unmounted.list_dropped(view, service).items() if name not in confirmed}
     return _list_warnings(left) if left and not judge.describe_hold(view, service) else []
 

@@ -187,8 +187,8 @@ def test_strict_refuses_a_network_change_that_would_not_be_applied(swarm):
 @pytest.mark.parametrize(
     ("other", "cause"),
     [
-        (lambda c: c.set_image("web", "web:1"), "was superseded by revision"),
-        (lambda c: c.scale("web", 1), "superseded by another update of Mode.Replicated.Replicas"),
+        (lambda c: c.set_image("web", "web:1"), "superseded by another update of service web"),
+        (lambda c: c.scale("web", 1), "superseded by another update of service web"),
         (lambda c: c.remove("web"), "superseded by the removal of the service"),
     ],
 )

@@ -66,6 +66,7 @@ def test_a_service_is_changed_once_and_awaited_in_steps(
         await asyncio.to_thread(home.backend.settle)
         later = home.backend.now() + 10 * 10**9  # the new tasks have run for the shortest monitor period
         home.backend.now = lambda: later
+        await asyncio.to_thread(home.backend.settle)
         version = (await home.get("/services/web"))["Version"]
         more = {**options, "force_update": True}  # would change it, if it did more than wait
         done = await modules.run("swarm_service", wait_timeout=20, resume=done["resume"], **more)

@@ -84,9 +84,8 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
                 o for o in outcomes if o.service not in own or (o.state == SUPERSEDED and not o.cause)
             ]
         outcome = _await_certificates(view, names, sum_up(view, outcomes), deployment.at, now)
-        if deployment.state == "running" or _awaits_history(
-            deployment, outcome, is_latest=deployment is latest
-        ):
+        is_unstored = not ending and _awaits_history(deployment, outcome, is_latest=deployment is latest)
+        if deployment.state == "running" or is_unstored:
             outcome = _postpone(outcome)
     return conclude(subject, outcome)._replace(services=tuple(dict.fromkeys(names)))
 

@@ -226,7 +226,7 @@ def test_stop_ends_the_wait_but_causes_no_rollback(shop):
     change = shop.deploy(web="slow:30")
     shop.sleep(2)
     shop.put(replace(shop.get_service("web"), stopped_at=shop.now()))
-    assert pick(shop.read(change), "State Reason") == ("failed", "stopped")
+    assert pick(shop.wait(change), "State Reason") == ("failed", "stopped")
     shop.deploy(web="slow:40", guarded=True)
     shop.sleep(2)
     shop.put(replace(shop.get_service("web"), stopped_at=shop.now()))

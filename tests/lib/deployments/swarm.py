@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import json
+import re
 from collections import Counter
 from collections.abc import Coroutine
 from typing import Any, NamedTuple
@@ -175,6 +176,13 @@ class Swarm:
         return self.run(self._exchange(method, target, body or b"", syntax))
 
     async def _exchange(self, method: str, target: str, body: bytes, syntax: str) -> tuple[int, bytes]:
+        if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
+            # The simulated API passes no raw streams to engines.
+            host = next((one for one in self.cluster.hosts.values() if one.node_id == match[1]), None)
+            if host is None:  # its agent is not running
+                return 503, b'{"message": "the node is unavailable"}'
+            response = await host.engine.answer("GET", "/containers/json", {"all": "1"}, None)
+            return response.status, response.body
         process = (await self.cluster.any_leader()).process
         head = h11.Request(
             method=method, target=target, headers=[("Host", "swarm"), ("Swarm-Client", syntax)]

@@ -45,7 +45,7 @@ def test_only_an_early_check_precedes_a_conflict(tmp_path, is_early, port, error
 
 def test_every_rule_is_for_a_change_that_reaches_its_list():
     assert {rule.kind for rule in ADMISSION.checks} <= set(CheckedChange.__args__)
-    assert {rule.kind for rule in ADMISSION.warnings} <= set(AcceptedChange.__args__)
+    assert {rule.kind for _code, rule in ADMISSION.warnings} <= set(AcceptedChange.__args__)
 
 
 def test_taken_route_is_refused_without_features(tmp_path):

@@ -1,7 +1,20 @@
 """Plants bugs, one at a time, and counts those that the tests of CI find.
 
-``mutation.toml`` lists the modules and their tests. ``mutation_survivors.toml`` lists the mutants of Raft's
-conditions that may survive.
+    ./run test-all mutation                               # 40 fresh mutants, of which 36 must be killed
+    python -m devtools.mutation data --count 10 --seed 7  # afterwards: one subject, or a sample again
+    python -m devtools.mutation data --seed 7 --only 3 8  # two of its mutants, after you have added tests
+    ./run test-all data-guards                            # 40 guards of data, each without one operand
+    ./run test-all raft-conditions                        # every condition of raft/core
+
+``mutation.toml`` lists the modules and their tests by subject; add a row to measure more. A mutant is one
+random change. It is killed by the first quick test of its row that reaches it, and fails or does not end. If
+it is reached during the import, all those tests run, for at most a minute of CPU time. A test that fails
+without a mutant gets a warning, and kills none. Mutants exist only in memory, so programs that a test starts
+do not have them. The tool cannot recognize a survivor that changes no behaviour.
+
+``--conditions`` forces each condition to true and to false, removes each operand of ``and``, ``or``, ``min``
+and ``max``, shifts each boundary, and disables each ``case``. ``mutation_survivors.toml`` lists those that
+may survive, and why. The run fails if another one survives, or a listed one is killed.
 """
 
 from __future__ import annotations
@@ -90,7 +103,9 @@ def check_conditions(mutants: Mapping[int, Mutant], table: Mapping[str, Sequence
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("subjects", nargs="*", help="tables of mutation.toml (default: all)")
     parser.add_argument("--count", type=int, default=40, help="the size of the sample")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="to repeat a sample")

@@ -1,4 +1,21 @@
-"""The part of each test that has no marker."""
+"""The part of each test that has no marker. The markers ``host`` and ``engine`` move one to ``cluster-core``.
+
+These folders of ``tests`` need root, and most are described in ``tests/hosts.md``:
+
+- ``access``: identities over SSH and TLS.
+- ``example``: the repository in ``examples/ansible``, its Molecule scenario, and ``examples/pull``.
+- ``faults``: the catalogue of host faults.
+- ``getting_started``: the commands of the README, the quick start and the tutorial, on bare hosts.
+- ``install``: each way to install the package and the collection.
+- ``load``: swarms under load, and soaks.
+- ``operations``: a user's operations in random order.
+- ``platforms`` and ``vm``: the playbooks on imitated distributions, and on virtual machines.
+- ``repository``: an ordinary Ansible repository with two environments, Vault and sudo.
+- ``servers``: a site whose servers are lost, rebooted and replaced.
+- ``takeover``: migrations from a real Docker Swarm.
+- ``upgrade``: upgrades from released commits.
+- ``vendors``: WordPress, etcd, Sentinel and nginx under Compose and in a swarm, and a whole site's recovery.
+"""
 
 # The parts to which the marker `slow` moves a test.
 LONG_PARTS = {"unit": "unit-long", "sim-quick": "sim-long", "browser": "browser-long"}

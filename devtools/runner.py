@@ -1,4 +1,26 @@
-"""Run test parts: runner check|test|test-all [PART...] [--list] [--serial] [--lint] [OPTION...]"""
+"""Run test parts: runner check|test|test-all [PART...] [--list] [--serial] [--lint] [OPTION...]
+
+A word selects every part that has it in its name, and pytest's options follow the parts. The budgets that
+``--list`` shows exclude the first build of the host images.
+
+Parts start after their downloads, and run side by side as ``lanes`` decides; labs have the higher priority.
+``--serial`` runs them one at a time, for comparable durations. While parts overlap, the output of each goes
+to ``.cache/logs/parts/NAME.log``, and is printed when the part ends. ``.cache/reports`` has the duration of
+each test. Ctrl-C gives the running parts two minutes to clean up, and a second Ctrl-C kills them.
+
+A run in which no test ran fails. With ``CI=true``, so does a skip, unless its reason starts with "not
+applicable", as for upgrades from released commits in a source archive or a shallow clone.
+
+The second lab's hosts have the prefix ``w1-PREFIX`` and the next subnet. A second run is refused, unless it
+sets its own ``SWARM_TEST_PREFIX`` and ``SWARM_TEST_SUBNET``. Other variables are:
+
+- ``SWARM_TEST_PREINSTALLED=1``, which a part sets unless it tests the installation. Its hosts start with the
+  unpacked and compiled program, which ``site.yml`` activates.
+- ``SWARM_SIM_SEEDS`` (3). The number of random stories of each kind is a multiple of it.
+
+``./run test-all`` installs ``openssh-server`` if it is missing, and creates ``/etc/ssh/sshd_not_to_be_run``
+so that the service stays off.
+"""
 
 import itertools
 import os

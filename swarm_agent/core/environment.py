@@ -1,6 +1,6 @@
 """The core's interfaces to the outside world, except the host's engine and network; a simulation replaces them.
 
-``docs/design/simulation.md`` lists the replacements. Randomness is passed separately, as a ``random.Random``.
+``tests/lib/sim_cluster.py`` lists the replacements. Randomness is passed separately, as a ``random.Random``.
 """
 
 from __future__ import annotations

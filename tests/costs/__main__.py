@@ -1,4 +1,20 @@
-"""Counts the work of the hot paths, and compares it with ``recorded.json``."""
+"""Counts the work of the hot paths, and compares it with ``recorded.json``.
+
+It counts function calls in a simulated swarm of 2, 8 and 26 services with stacks, volumes, routes and ports.
+The paths are idling, lists, dashboard pages, creates, updates, a change of a node's label, and task starts.
+All but the last are counted again while no task can run. It also counts the modules that a worker and
+``swarmctl status`` import.
+
+1. A figure may rise by at most 5% above its record. A fall passes, but leaves room for a regression until
+   it is recorded. The figures are those of Python 3.15; other versions check only rule 2, and cannot record.
+2. Only idling, lists, pages and a change of a node may grow with the number of services, and only linearly.
+   ``--write`` does not waive this. The usual cause is ``view.services.all()`` in a function that runs for
+   each service; use an index of ``core/store/tables.py`` instead.
+
+A count includes the functions of ``swarm_agent``, and their direct calls of built-ins and libraries. It comes
+from a fresh process with a fixed hash seed, so the machine's load does not affect it. It omits the work
+inside libraries, loops without calls, system calls, DNS and the engine proxy, which need ``./run bench``.
+"""
 
 import argparse
 import json
@@ -17,7 +33,12 @@ SHOWN = 25  # functions
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser(prog="python -m tests.costs", description=__doc__, allow_abbrev=False)
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.costs",
+        description=__doc__,
+        allow_abbrev=False,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument("--write", action="store_true", help="record the figures")
     parser.add_argument(
         "--show", metavar="PATH", help="list a path's calls by function, as in 'outage: idle'"

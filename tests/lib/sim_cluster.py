@@ -3,7 +3,32 @@
     with simulation(seed) as sim:
         sim.run(story(sim.cluster))
 
-What is real and what is not: ``docs/design/simulation.md``. The same seed is the same run, to the last call: ``cluster.trace`` says so.
+The same seed is the same run, to the last call, which ``cluster.trace`` shows. Everything from ``Api.handle``
+down to ``Environment`` and ``FeatureEnvironment`` is production code. Contract tests compare the fake disk,
+engine and network with the real ones.
+
+- ``VirtualLoop`` jumps to the next timer. Hosts have their own clock skew and rate.
+- ``RpcNet`` encodes, delays and authenticates messages. As in TCP, a partition holds them until it heals or
+  times out.
+- ``FakeDisk`` loses or tears unsynced data in a crash.
+- ``FakeEngine`` and ``FakeGuard`` outlive the daemon. ``sim_faults`` lists the engine's half failures.
+- ``FakeNodeNetwork`` accepts every view.
+
+Killing a process disconnects it before cancelling its tasks, so cleanup code has no effect.
+
+These invariants are checked, and ``test_planted_cluster_bugs.py`` verifies that the checks detect bugs:
+
+- After every step (``ClusterChecks``): there is one leader per term, and task states only advance. No port or
+  address is used twice, and no node is overcommitted. Singletons and stop-first slots do not overlap, and
+  jobs respect their concurrency.
+- For every entry: those of ``invariants``.
+- While half failures last (``test_sim_host_faults.py``): a service regains its replicas within 90 s if a
+  healthy node has capacity, tasks shown as running have a process, and data stays on its node.
+- After faults stop (``unsettled``): managers agree, acknowledged writes exist, and services have converged.
+  Containers, attachments and secrets match tasks, and accounting matches the store.
+
+Thread races, packets and gRPC flow control are not simulated. Random runs have no slow processes or shrinking
+nodes, and no invariant covers logs or exec.
 """
 
 from __future__ import annotations

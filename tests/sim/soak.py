@@ -9,6 +9,9 @@
     python -m tests.sim.soak --data 4711 --count 300
 
 A failure is told with the line that replays it, made small, and told again as an entry for ``once_failed.toml``. The exit code is 1 if there was one.
+
+In Raft's own simulation, start a member's work with ``RaftHost.call``, so that it stops with its process. Each
+fault has its own generator, so that shrinking leaves the others unchanged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Whole clusters in virtual time: real daemons, doubles only where they touch the world (docs/design/simulation.md).
+"""Whole clusters in virtual time: real daemons, doubles only where they touch the world (tests/lib/sim_cluster.py).
 
 First single stories, readable one by one; then seeded ones under everything that can go wrong. SWARM_SIM_SEEDS says how many.
 """

@@ -69,6 +69,8 @@ class Site:
 
     def deploy(self, source, image="postgres:17", label=None, options=""):
         deploy = {"labels": {LABEL: label} if label else {}}
+        if "--rollback-on-failure" in options:  # which a new image on data would otherwise prevent
+            deploy["labels"]["swarm-agent.interruptible"] = "true"
         service = {"image": image, "volumes": [f"{source}:{PG}"], "deploy": deploy}
         self.project.write({"db": service}, volumes={"old": {}, "new": {}})
         return self.project.run(f"deploy --resolve-image never {options}")

@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.action.swarm_program import Sourc
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import read_sources, read_wheel
 
 _PREVIEW = "swarm_agent/diagnostics/upgrade/actions.py"
-_PACKAGES = ("swarm_agent/core/", "swarm_agent/data/", "swarm_agent/diagnostics/upgrade/")
+_PACKAGES = tuple(f"swarm_agent/{name}/" for name in ("core", "data", "diagnostics/upgrade", "shared"))
 _MAIN = """
 import json, sys
 from swarm_agent.diagnostics.upgrade.actions import build_report

@@ -4,8 +4,8 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils._claims import PLAYBOOK_KEY
 from ansible_collections.swarm.cluster.plugins.module_utils._drafts import KEY
-from ansible_collections.swarm.cluster.plugins.module_utils._ownership import PLAYBOOK_KEY
 
 from tests.ansible import test_workloads
 from tests.ansible.test_workloads import PASSWORD, service, stack

@@ -124,7 +124,7 @@ def test_core_runs_a_swarm_without_importing_a_feature():
     # The simulated hosts read their files with the wiring's readers, which use only the core.
     modules = set(done.stdout.split()) - {"swarm_agent.wiring", "swarm_agent.wiring.stored_forms"}
     packages = {name.split(".")[1] for name in modules if name.startswith("swarm_agent.")}
-    assert packages == {"core", "version"}
+    assert packages == {"core", "shared", "version"}
 
 
 if __name__ == "__main__":

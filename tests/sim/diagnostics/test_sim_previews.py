@@ -50,7 +50,7 @@ class Page(NamedTuple):
 
     def list_steps(self):
         """Return each task's name, action, and hosts before and after."""
-        rows = re.findall(r'<tr><th scope="row">([^<]*)</th>' + 3 * "<td>([^<]*)</td>", self.text)
+        rows = re.findall(r'<th scope="row">([^<]*)</th>' + 3 * r"\s*<td[^>]*>([^<]*)</td>", self.text)
         return [tuple("" if cell == "-" else cell for cell in row) for row in rows]
 
 

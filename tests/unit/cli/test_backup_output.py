@@ -131,7 +131,7 @@ def test_missing_volume_of_two_replicas_has_one_row():
 )
 def test_database_that_cannot_be_dumped_is_named(monkeypatch, capsys, reason, running, outdated, start):
     stack = {
-        "Backups": [{"Volume": "data", "Method": "a dump of PostgreSQL", "Problem": "", "Services": ["db"]}],
+        "Backups": [{"Volume": "data", "Method": "dump", "Dumped": True, "Problem": "", "Services": ["db"]}],
         "Services": [{"Name": "db", "Reason": reason, "Running": running, "Outdated": outdated}],
     }
     monkeypatch.setattr("swarm_agent.cli.client.CommandClient.call", lambda *_, **__: stack)

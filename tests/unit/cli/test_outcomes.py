@@ -56,7 +56,7 @@ def test_change_that_was_never_sent_has_a_known_outcome(tmp_path, capsys):
         (502, b"<h1>Bad Gateway</h1>", "status 502: '<h1>Bad Gateway</h1>'"),
         (500, b"{}", "status 500"),
         (404, b'{"message": "page not found"}', UNKNOWN_ROUTE),
-        (200, b"<html>", "is not JSON"),
+        (200, b"<html>", UNKNOWN_ROUTE),
     ],
 )
 def test_response_of_another_server_is_a_clear_error(tmp_path, capsys, status, body, cause):

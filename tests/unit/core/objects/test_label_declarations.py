@@ -8,6 +8,7 @@ import pytest
 
 from swarm_agent.access.identities.redaction import hide_in_spec
 from swarm_agent.core.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIONS
+from swarm_agent.core.objects.labels.handover import MIGRATION
 from swarm_agent.core.objects.labels.label_types import LabelSecrecy, ServiceLabel
 from swarm_agent.core.objects.labels.options import (
     PREFIX,
@@ -52,9 +53,11 @@ def test_viewer_gets_a_valid_label_without_its_secret(name):
 
 
 def test_service_labels_of_the_modules_are_declared():
-    utilities = Path(__file__).resolve().parents[4] / "plugins/module_utils"
-    text = "".join(path.read_text() for path in utilities.glob("*.py"))
-    assert set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) | {STEP_LABEL} == BOOKKEEPING.keys()
+    root = Path(__file__).resolve().parents[4]
+    folders = (root / "plugins/module_utils", root / "swarm_agent/declarations")
+    text = "".join(path.read_text() for folder in folders for path in folder.rglob("*.py"))
+    written = set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) | {STEP_LABEL, MIGRATION}
+    assert written == BOOKKEEPING.keys()
 
 
 def test_only_a_label_of_the_newest_release_waits_for_the_upgrade(monkeypatch):

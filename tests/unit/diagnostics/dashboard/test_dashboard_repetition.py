@@ -51,8 +51,8 @@ def lose_responses(monkeypatch, *faults):
     """Apply each attempt, and then fail as the next fault. None cuts the connection. Return the attempts."""
     ask_leader, attempts = dashboard_actions.ask_leader, []
 
-    async def ask(backend, request, *more):
-        response = await ask_leader(backend, request, *more)
+    async def ask(backend, request, *more, **options):
+        response = await ask_leader(backend, request, *more, **options)
         attempts.append(response)
         for fault in faults[len(attempts) - 1 :][:1]:
             if fault is not None:
@@ -114,7 +114,7 @@ def test_preview_keeps_its_key_until_that_is_used_or_expired(tmp_path):
             await update(home, image("web:3"))
             _, late, _ = await visit(address)
             assert (early["key"], early["version"] == late["version"]) == (late["key"], False)
-            for form, expected in ((early, 500), (late, 303), (early, 200)):
+            for form, expected in ((early, 409), (late, 303), (early, 200)):
                 assert (await asyncio.to_thread(send, home, "POST", DO, **form))[0] == expected
             assert (await visit(address))[:2] == (200, {})
             assert await fetch_image(home) == "web:2"

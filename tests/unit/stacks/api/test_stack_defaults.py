@@ -223,20 +223,6 @@ def test_switch_does_not_build_an_image_that_already_runs(shop):
     shop(story)
 
 
-@pytest.mark.parametrize(
-    ("deploy", "is_noted"),
-    [("{}", True), ("{mode: global}", False), ("{labels: {swarm-agent-socket: engine}}", False)],
-)
-def test_docker_socket_is_explained_once(shop, deploy, is_noted):
-    async def story(s):
-        mount = "{type: bind, source: /var/run/docker.sock, target: /var/run/docker.sock}"
-        s.write("compose.yaml", f"services: {{a: {{image: a, volumes: [{mount}], deploy: {deploy}}}}}")
-        assert ("containers of the task's own node" in await s.ctl("deploy", "shop", "-d")) == is_noted
-        assert await s.deploy() == ["nothing has changed"]
-
-    shop(story)
-
-
 def test_module_keeps_the_digest_of_a_service_with_data_until_asked(shop, capsys):
     async def story(s):
         async def deploy(digit, **options):

@@ -30,6 +30,7 @@ from swarm_agent.core.control.revisions import canonical
 from swarm_agent.core.control.rollback_protections import keep_protections
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import at_work
+from swarm_agent.core.objects.data_mounts import list_of_service
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL, list_secrets
@@ -124,10 +125,29 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
 
 def describe_risk(view: View, stack: Stack, plan: StackRestoration) -> str:
     """Return why the swarm must not carry out a plan by itself; "" if it may."""
-    specs = {one.spec.name: one.spec for one in plan.restored}
-    restored = (one for one in list_services(view, stack.id) if one.spec.name in specs)
-    risks = (upgrades.describe_rollback_risk(view, one, specs[one.spec.name]) for one in restored)
+    risks = (
+        upgrades.describe_rollback_risk(view, service, one.spec)
+        for one in plan.restored
+        for service in _list_last_users(view, stack, plan, one.spec)
+    )
     return next(filter(None, risks), "")
+
+
+def _list_last_users(view: View, stack: Stack, plan: StackRestoration, spec: ServiceSpec) -> list[Service]:
+    """Return the services that last had the data of a restored one.
+
+    For one that is created again, these are its last release, and whatever has replaced it on its volumes.
+    """
+    present = {service.spec.name: service for service in list_services(view, stack.id)}
+    if spec.name in present:
+        return [present[spec.name]]
+    releases = [state for one in stack.deployments if (state := one.services.get(spec.name or ""))]
+    sources = {mount.source for mount in list_of_service(Service(id="", spec=spec))}
+    return [Service(id="", spec=state.spec) for state in releases[-1:]] + [
+        service
+        for service in map(present.__getitem__, sorted(plan.removed))
+        if service.predecessors or any(mount.source in sources for mount in list_of_service(service))
+    ]
 
 
 def _describe_route_secrets(

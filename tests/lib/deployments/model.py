@@ -32,7 +32,7 @@ MAX_UNDONE = 5  # a service that has long been broken takes the others no furthe
 NODE_CHANGE_S = 20  # until the tasks of a lost node run steadily elsewhere
 SETTLE_S = 20  # for what no client waits for
 JOB_STAYS = f"job {PREFIX}{JOB} is not changed, because it is still running"  # a new one, in its first run
-RAN_ON_DATA = re.compile(rf"not rolled back, because the new image of {PREFIX}(\S+) has run on its data")
+RAN_ON_DATA = re.compile(rf"not rolled back, because a new image of {PREFIX}(\S+) may have run on its data")
 FOLLOWER = re.compile(rf"service {PREFIX}(\S+) is not in the files, but it also gets")
 
 
@@ -416,11 +416,16 @@ class Model:
         """Return whether the swarm has refused a rollback, because a new image has run on data."""
         if (kept := RAN_ON_DATA.search(result.text)) is None:
             return False
-        name, one = kept[1], self.live[kept[1]]
-        has_run = self.swarm.images[name, one.image]
+        name = kept[1]
         states = (*(it.services for it in self.history.values()), *(it.services for it in self.steps))
         earlier = [state[name] for state in states if name in state]
+        one = self.live.get(name) or earlier[-1]
+        renamed = (it for state in states for other, it in state.items() if other not in self.live)
+        earlier += [it for it in renamed if it.volume == one.volume]
         is_new = any(it.image != one.image for it in earlier)
+        # The image of a failed release counts too, and without tasks nothing shows what has run.
+        images = {it.image for it in (one, *earlier) if self.swarm.images[name, it.image]}
+        has_run = one.image in images or len(images) > 1 or name not in self.live or not one.replicas
         has_data = any(it.volume or it.image in STORE_IMAGES for it in (one, *earlier))  # the latter is kept
         rule = "only a new image on data prevents a rollback"
         require(is_new and has_data and has_run, rule, self.describe(result))

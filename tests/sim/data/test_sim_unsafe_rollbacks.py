@@ -101,3 +101,64 @@ def test_rollback_that_keeps_the_image_happens():
         assert (await asyncio.wait_for(deploy(c, guarded=True, **changed), 60))["State"] == "rolled back"
 
     play(story, db_2=Program(), web_2=CRASHING)
+
+
+@pytest.mark.parametrize(
+    "third",
+    [
+        {"db": {**DATA, "image": "missing:3"}},
+        pytest.param(
+            {"db": {**DATA, "image": "db:2", "deploy": {"replicas": 0}}, "web": {"image": "web:2"}},
+            marks=slow,
+        ),
+    ],
+    ids=["image that never ran", "no replicas"],
+)
+def test_next_failure_does_not_return_past_an_image_that_has_run(third):
+    async def story(c):
+        assert (await (await begin(c, db=DATA)))["State"] == "failed"
+        outcome = await deploy(c, guarded=True, **third)
+        assert (outcome["State"], get_image(c, "db")) == ("failed", third["db"]["image"])
+
+    play(story, db_1=Program(), db_2=CRASHING, web_2=CRASHING)
+
+
+@slow
+@pytest.mark.parametrize("limit", [0, 1])
+def test_short_task_history_keeps_the_evidence(limit):
+    async def story(c):
+        swarm = await c.api("GET", "/swarm")
+        spec = {**swarm["Spec"], "Orchestration": {"TaskHistoryRetentionLimit": limit}}
+        await c.api("POST", "/swarm/update", spec, f"version={swarm['Version']['Index']}")
+        assert ((await (await begin(c, db=DATA)))["State"], get_image(c, "db")) == ("failed", "db:2")
+
+    play(story, db_1=Program(), db_2=CRASHING)
+
+
+@slow
+def test_volume_of_an_image_is_data():
+    async def story(c):
+        assert ((await (await begin(c, db={})))["State"], get_image(c, "db")) == ("failed", "db:2")
+
+    config = {"Volumes": {"/data": {}}}
+    play(story, db_1=Program(config=config), db_2=Program(runs_s=3, exit_code=1, config=config))
+
+
+@slow
+def test_renamed_service_does_not_return_onto_its_successors_data():
+    async def story(c):
+        assert (await deploy(c, db={**DATA, "image": "db:1"}))["State"] == "succeeded"
+        outcome = await deploy(c, guarded=True, prune=True, store={**DATA, "image": "db:2"})
+        assert (outcome["State"], get_image(c, "store")) == ("failed", "db:2")
+
+    play(story, db_1=Program(), db_2=CRASHING)
+
+
+@slow
+def test_removed_service_does_not_return_past_an_image_that_has_run():
+    async def story(c):
+        assert (await (await begin(c, db=DATA)))["State"] == "failed"
+        outcome = await deploy(c, guarded=True, prune=True, web={"image": "web:2"})
+        assert (outcome["State"], c.tasks("shop_db")) == ("failed", [])
+
+    play(story, db_1=Program(), db_2=CRASHING, web_2=CRASHING)

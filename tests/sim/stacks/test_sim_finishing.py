@@ -32,15 +32,14 @@ def play(story, **programs):
         sim.run(run(sim.cluster))
 
 
-async def deploy(c, *, guarded=False, **services):
+async def deploy(c, *, guarded=False, prune=False, **services):
     """Deploy a Compose file with the recommended defaults, and return the outcome."""
     file = json.dumps({"x-swarm-defaults": "recommended", "services": services, "volumes": {"data": {}}})
     contents = {"/c": base64.b64encode(file.encode()).decode()}
     body = {"Files": ["/c"], "Contents": contents, "Name": "shop", "Digests": False}
     spec = (await c.api("POST", "/swarm-agent/compose", body))["Spec"]
-    done = await c.api(
-        "POST", "/swarm-agent/stacks/shop/deploy", {"Spec": spec, "RollbackOnFailure": guarded}
-    )
+    request = {"Spec": spec, "RollbackOnFailure": guarded, "Prune": prune}
+    done = await c.api("POST", "/swarm-agent/stacks/shop/deploy", request)
     async with asyncio.timeout(3600):
         while True:
             stack = await c.api("GET", "/swarm-agent/stacks/shop", query=f"change={done['Change']}")

@@ -6,6 +6,7 @@ from swarm_agent.core.control.orchestrator.dependencies import record_run
 from swarm_agent.core.control.orchestrator.first_failure import find_first_failure
 from swarm_agent.core.control.orchestrator.job_timeout import find_first_attempt
 from swarm_agent.core.control.orchestrator.slot import newest
+from swarm_agent.core.control.orchestrator.upgrades import find_last_writer
 from swarm_agent.core.control.slot_volumes import find_donor
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.control.transaction import Transaction
@@ -21,7 +22,7 @@ def reap_slot(p: Transaction, service: Service | None, tasks: list[Task]) -> Non
 
     Tasks that are to stop but have not ended, perhaps because their node is lost, are not history yet. The last task of a slot without a live one
     is kept, because it shows why there is none. The first failure of a series is deleted last but one, because
-    its log shows why the series began.
+    its log shows why the series began. The last task that has run on data is kept, for ``upgrades``.
     """
     if len(tasks) == 1 and live(tasks[0]):
         return
@@ -33,7 +34,9 @@ def reap_slot(p: Transaction, service: Service | None, tasks: list[Task]) -> Non
     present = [t for t in tasks if t.iteration == iteration]
     last = newest(present) if present and not any(live(t) for t in present) else None
     donor = find_donor(p.view, service.spec.task_template, tasks) if service else None
-    history = [t for t in kept if t is not last and t is not donor and _is_history(service, t)]
+    writer = find_last_writer(service, kept) if service else None
+    needed = {task.id for task in (last, donor, writer) if task is not None}
+    history = [t for t in kept if t.id not in needed and _is_history(service, t)]
     if service is not None and (first_attempt := find_first_attempt(service, tasks)):
         history = [t for t in history if t is not first_attempt]
     history.sort(key=lambda t: (t.status.timestamp, t.created_at))

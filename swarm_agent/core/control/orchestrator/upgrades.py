@@ -5,8 +5,9 @@ afterwards.
 
 1. A task is an *upgrade* if its service has data, and its slot last ran another image. It is *upgrading*
    until it is ready. ``deadlines`` gives it ``UPGRADE_DEADLINE``, and ``protection`` leaves it to finish.
-2. Once a new image has run on the data, the swarm does not roll back to another by itself, unless the service
-   has the label ``interruptible=true``.
+2. Once a new image may have run on the data, the swarm does not roll back to an older one by itself, unless
+   the service has the label ``interruptible=true``. That also holds for the image of an earlier, failed
+   release, for a task whose node has not reported since it was allowed to start, and if no task is left.
 
 The marks of an upgrade are labels of the task, not of the spec. So nodes of every release apply the longer
 start timeout, and a later change of the service does not shorten it.
@@ -16,8 +17,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.slot_volumes import may_have_started
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects.data_mounts import has_state, list_of_service
+from swarm_agent.core.objects.data_mounts import has_state, list_of_revision, list_of_service
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import INTERRUPTIBLE, PREFIX, START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
@@ -91,27 +93,43 @@ def find_stack_upgrade(view: View, service: Service, now: int) -> int:
 
 def describe_rollback_risk(view: View, service: Service, restored: ServiceSpec) -> str:
     """Return why the swarm must not return a service to the spec ``restored`` by itself; "" if it may."""
-    image = _get_image(service.spec)
-    if options(service.spec.labels).interruptible or image == _get_image(restored) or not _has_data(service):
+    image, old_image = _get_image(service.spec), _get_image(restored)
+    if options(service.spec.labels).interruptible or image == old_image or defaults.is_job(service.spec):
         return ""
-    tasks = view.tasks.by("service", service.id)
-    if not any(_may_have_run(task) and _find_image(view, task) == image for task in tasks):
+    tasks = [(task, _find_image(view, task)) for task in view.tasks.by("service", service.id)]
+    since = max((task.created_at for task, own in tasks if own == old_image), default=0)
+    newer = (task for task, own in tasks if own == image or (own != old_image and task.created_at > since))
+    has_run = any(_may_have_run(task) and _mounts_data(view, service, task) for task in newer)
+    is_unknown = not tasks and _has_data(service) and not defaults.has_no_replicas(restored)
+    if not (has_run or is_unknown):
         return ""
     return (
-        f"the new image of {service.spec.name} has run on its data, which the old image may not read. Roll "
-        f"back yourself if it can, and permit automatic rollbacks with the label {INTERRUPTIBLE}=true"
+        f"a new image of {service.spec.name} may have run on its data, which the old image may not read. "
+        f"Roll back yourself if it can, and permit automatic rollbacks with the label {INTERRUPTIBLE}=true"
     )
+
+
+def find_last_writer(service: Service, slot: list[Task]) -> Task | None:
+    """Return the slot's last task that has run on the data. Rule 2 needs it, so it is not deleted."""
+    tasks = slot if _has_data(service) else ()
+    ran = (task for task in tasks if (task.ready or task.status.state.terminal) and _may_have_run(task))
+    return max(ran, key=lambda task: task.created_at, default=None)
 
 
 def _has_data(service: Service) -> bool:
     return not defaults.is_job(service.spec) and has_state(list_of_service(service))
 
 
+def _mounts_data(view: View, service: Service, task: Task) -> bool:
+    revision = view.revisions.get(task.revision_id)
+    return _has_data(service) or (revision is not None and has_state(list_of_revision(service, revision)))
+
+
 def _may_have_run(task: Task) -> bool:
     status = task.status
-    is_released = status.state == TaskState.READY and task.desired_state == TaskState.RUNNING
     has_exited = status.container is not None and status.container.exit_code != 0
-    return status.state in _STARTED or bool(status.started_at) or is_released or has_exited
+    is_unreported = task.desired_state != TaskState.READY and may_have_started(task)
+    return status.state in _STARTED or bool(status.started_at) or has_exited or is_unreported
 
 
 def _get_image(spec: ServiceSpec) -> str | None:

@@ -6,6 +6,7 @@ The record stays pending, so the change still succeeds if the obstacle is remove
 2. A task waits for a decision about its volume.
 3. A task waits for data on a node that is down, drained or removed. That is no obstacle while the node is in
    maintenance or has announced a restart, or while a failover, a move or another operation brings the data.
+4. The update has the failure action ``continue``, and waits for a job that has failed.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.core.control import impairment
+from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator.update_takeover import get_settings
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.tasks import invalid_node
 from swarm_agent.core.objects.causes.codes import Cause
@@ -44,7 +47,16 @@ def find_obstacle(view: View, service: Service, change: ServiceChange, now: int)
         waits = [one.text for one in slot.task.reasons if one.code == "volume"]
         if slot.reason == StateReason.NO_NODE and waits and _awaits_lost_node(view, service, slot.task):
             return ChangeObstacle(slot.reason, Cause.NO_NODE.value, f"a task waits for its data: {waits[0]}")
+    if failure := _describe_failed_job(view, service, now):
+        return ChangeObstacle(StateReason.DEPENDENCY_FAILED, Cause.DEPENDENCY.value, failure)
     return None
+
+
+def _describe_failed_job(view: View, service: Service, now: int) -> str:
+    if not dependencies.is_updating(service) or get_settings(service).failure_action != "continue":
+        return ""
+    may_rerun = dependencies.get_settle_time(view, service, now) or dependencies.awaits_retry(view, service)
+    return "" if may_rerun else dependencies.describe_failure(view, service)
 
 
 def _awaits_lost_node(view: View, service: Service, task: Task) -> bool:

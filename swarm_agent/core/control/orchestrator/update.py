@@ -2,8 +2,13 @@
 
 1. An update begins when a slot has no task of the current revision.
 2. ``verdict`` judges the slots that have a new task.
-3. If the change has failed, the update pauses or rolls back.
-4. Otherwise the next slots get their new tasks. ``slot`` and ``update_takeover`` stop the old ones.
+3. If the change has failed, the update pauses or rolls back. It always pauses if a new image may have run on
+   the service's data (``upgrades``). A pause stops no task, and new tasks that crash are still restarted.
+4. Otherwise the next slots get their new tasks. A slot's turn ends when its new task runs, without waiting
+   for the monitor period, so a release that crashes after a second may reach every slot.
+   ``slot`` and ``update_takeover`` stop the old task:
+   - with stop-first, once the new one is prepared. It keeps running if the new image cannot be pulled;
+   - with start-first, once the new one runs. The service's last old task stays for the monitor period.
 5. The update completes one monitor period after the last new task has started.
 
 A paused update resumes with the next update, after a successful retry, or when its volume has returned.
@@ -21,7 +26,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.left_data import bookkeeping
-from swarm_agent.core.control.orchestrator import dependencies, protection, upgrades, verdict
+from swarm_agent.core.control.orchestrator import deadlines, dependencies, protection, upgrades, verdict
 from swarm_agent.core.control.orchestrator.slot import keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.orchestrator.update_placement import GRACE, UNPLACED, classify_unplaced
@@ -275,6 +280,10 @@ def _complete(tx: Transaction, service: Service, progress: UpdateProgress, faile
         until = max(until, min(starts) + monitor + verdict.MIN_MONITOR)
     if any(slot.is_tried and count_failures(tx.view, task, tx.now) for slot, task in others):
         until = max(until, tx.now + verdict.POLL)
+    if tx.now >= until:
+        tasks = (task for task in tx.view.tasks.by("service", service.id) if task.ready)
+        new = {task.node_id: task for task in tasks if task.created_at >= status.started_at}
+        until = max((deadlines.get_report_time(tx.view, task, tx.now) for task in new.values()), default=0)
     if tx.now < until:
         tx.wake(key, until)
         return

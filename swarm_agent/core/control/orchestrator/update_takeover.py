@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.orchestrator.deadlines import find_deadline
+from swarm_agent.core.control.orchestrator.deadlines import find_deadline, get_report_time
 from swarm_agent.core.control.scheduler.start_order import choose_settings, starts_first
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
@@ -44,7 +44,7 @@ def _keeps_last_old_task(tx: Transaction, service: Service, new: Task) -> bool:
         old = {task.slot_key for task in ready if task.revision_id != service.revision_id}
         tx.serving[service.id] = old, min(starts, default=new.status.started_at)
     old, first_start = tx.serving[service.id]
-    until = first_start + get_settings(service).monitor
+    until = max(first_start + get_settings(service).monitor, get_report_time(tx.view, new, tx.now))
     if len(old) > 1 or tx.now >= until:
         old.discard(new.slot_key)
         return False

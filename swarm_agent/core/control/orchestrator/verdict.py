@@ -10,11 +10,13 @@ The first rule that applies decides:
    - its task does not run by its deadline (``deadlines``);
    - its tasks exit early ``MAX_FAILURES`` times in a row, one times out at its start, or they are given up;
    - during an update, a new task fails within the monitor period, a second one fails, or no node will accept
-     one (``update_placement``). During the retry of a paused update, any exit counts.
+     one (``update_placement``). A task whose image cannot be pulled has failed. During the retry of a paused
+     update, any exit counts.
 5. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
 6. Its update is in progress: pending. With the failure action ``continue``, rules 3 to 5 wait for its end.
 7. A slot has no task that runs, or has crashed and not yet recovered (``recovery``): pending.
-8. Its new tasks have run for the monitor period and ``MIN_MONITOR``, or have completed: succeeded.
+8. Its new tasks have run for the monitor period and ``MIN_MONITOR``, or have completed: succeeded. Tasks that
+   ran before the change are not watched again, so a scaling down or a rollback to them succeeds at once.
 
 Programs often exit until their database is up, so a new service's exits count once the services that were
 deployed with it have started. All times come from the store, so a new leader reaches the same verdict.
@@ -309,7 +311,10 @@ class _SlotJudge:
         is_recent = ended_at(last) >= self._change.opened_at
         if slot.reason == StateReason.GIVEN_UP or (self._is_retry and is_recent):
             return True
-        if slot.running is not None or defaults.restart(self._service.spec.task_template).max_attempts:
+        policy = defaults.restart(self._service.spec.task_template)
+        # A policy with a limit gives up by itself, unless the attempts keep dropping out of its window.
+        has_attempts = policy.max_attempts and not (policy.window and slot.failures > policy.max_attempts)
+        if slot.running is not None or has_attempts:
             return False
         if slot.failures < MAX_FAILURES:
             return is_recent and last.status.err_cause == Cause.START_TIMEOUT
@@ -332,6 +337,8 @@ class _SlotJudge:
         until = min(started_at, task.updated_at) + MIN_MONITOR
         if self._is_new(max(task.created_at, started_at)):
             until = max(started_at + self._monitor, task.updated_at + MIN_MONITOR)
+            if self._change.is_pending:
+                until = max(until, deadlines.get_report_time(self._view, task, self._now))
         if self._now < until:
             return Verdict(until=until)
         return Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)

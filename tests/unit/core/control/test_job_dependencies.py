@@ -23,6 +23,7 @@ from swarm_agent.core.objects.spec.specs import (
     UpdateConfig,
 )
 from swarm_agent.core.objects.stored.records import Service, Stack
+from swarm_agent.stacks.deployments.outcome import follow
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import count_images, explain, get_status, make_cluster
@@ -107,6 +108,9 @@ def test_action_continue_waits_for_repaired_job() -> None:
     shop.c.advance(1000)
     assert (shop.state, shop.images) == ("updating", {"web:1": 2})
     assert "service migrate, which has to complete first, failed" in explain(shop.c, shop.web)
+    web = shop.c.service(shop.web)
+    outcome = follow(shop.c.store, web, unwrap(web.change).number, shop.c.now)
+    assert (outcome.state, outcome.cause, outcome.is_blocked) == ("failed", "dependency", True)
     shop.c.update(shop.job, shop.job_spec("migrate:3"))
     shop.c.advance(1)
     shop.end_job(TaskState.COMPLETE)

@@ -1,0 +1,74 @@
+"""A missing report is no evidence, neither of a success nor that a new image has left the data alone."""
+
+from __future__ import annotations
+
+import pytest
+
+from swarm_agent.core.control.orchestrator.upgrades import describe_rollback_risk
+from swarm_agent.core.objects.enums import NodeState
+from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, RestartPolicy, ServiceSpec, UpdateConfig
+from tests.lib.specs import a_spec
+from tests.lib.update_helpers import count_images, get_status, make_cluster
+
+
+def with_data(image: str) -> ServiceSpec:
+    mounts = (Mount(type="volume", source="data", target="/data"),)
+    return a_spec(container_spec=ContainerSpec(image=image, mounts=mounts))
+
+
+@pytest.mark.parametrize("is_released", [True, False])
+def test_node_that_is_cut_off_may_have_started_a_released_task(is_released: bool) -> None:
+    c = make_cluster(1)
+    web = c.create(with_data("web:1"))
+    c.advance(10)
+    c.update(web, with_data("web:2"))
+    if is_released:
+        c.outcome = lambda _: None  # the node's last report is that the task is prepared
+        c.settle()
+        c.set_node("n1", state=NodeState.DOWN)
+    else:
+        c.frozen = {"n1"}
+    c.settle()
+    assert bool(describe_rollback_risk(c.store, c.service(web), with_data("web:1"))) == is_released
+
+
+def test_only_images_that_ran_after_the_restored_one_are_a_risk() -> None:
+    c = make_cluster(1)
+    web = c.create(with_data("web:1"))
+    c.advance(10)
+    c.update(web, with_data("web:2"))
+    c.advance(10)
+    c.frozen = {"n1"}
+    c.update(web, with_data("web:3"))
+    c.settle()
+    risks = [describe_rollback_risk(c.store, c.service(web), with_data(one)) for one in ("web:1", "web:2")]
+    assert list(map(bool, risks)) == [True, False]
+
+
+@pytest.mark.parametrize("order", ["", "stop-first", "start-first"], ids=["create", "stop", "start"])
+def test_new_leader_awaits_the_reports_of_a_node(order: str) -> None:
+    c = make_cluster(1)
+    settings = UpdateConfig(parallelism=1, order=order or None)
+    web = c.create(a_spec(update=settings))
+    if order:
+        c.advance(10)
+        c.update(web, a_spec(1, "web:2", update=settings))
+    c.advance(3)
+    running = count_images(c, web)
+    c.set_node("n1", state=NodeState.UNKNOWN)
+    c.new_leader()
+    c.advance(6)
+    c.set_node("n1", state=NodeState.READY)
+    c.advance(0.5)
+    assert (c.service(web).change.state, count_images(c, web)) == ("pending", running)
+    assert get_status(c, web).state == ("updating" if order else "")
+    c.advance(2)
+    assert c.service(web).change.state == "succeeded"
+
+
+def test_crash_loop_fails_although_a_window_keeps_its_policy_from_giving_up() -> None:
+    c = make_cluster(1)
+    web = c.create(a_spec(1, "bad", restart_policy=RestartPolicy(max_attempts=3, window=10 * SECOND)))
+    c.advance(120)
+    assert (c.service(web).change.state, c.service(web).change.cause) == ("failed", "task_ended")

@@ -11,7 +11,6 @@ from swarm_agent.core.control.orchestrator import jobs
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.revisions import revision_of
 from swarm_agent.core.control.service_changes import open_change
-from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults
@@ -37,7 +36,6 @@ from swarm_agent.core.objects.stored.records import (
     Task,
     UpdateStatus,
 )
-from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import Delete, Group, Store
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.levels import NEWEST
@@ -214,16 +212,7 @@ class ModelCluster(ClusterModel):
 
     def made(self, tasks: list[Task]) -> None:
         if self.keeps_volumes:
-            self._tell_volumes(tasks)
-
-    def _tell_volumes(self, made: list[Task]) -> None:
-        for task in made:
-            node = self.node(task.node_id)
-            volumes = (name for name in get_mounts(self.store, task) if not is_directory(name))
-            held = {*node.description.volumes, *volumes}
-            if len(held) > len(node.description.volumes):
-                about = msgspec.structs.replace(node.description, volumes=tuple(sorted(held)))
-                self.write(msgspec.structs.replace(node, description=about))
+            self.report_volumes(tasks)
 
     def fail(self, task: Task, state: TaskState = TaskState.FAILED) -> None:
         """The container of a task ends by itself."""

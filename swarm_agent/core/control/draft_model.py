@@ -38,6 +38,9 @@ class DraftModel(ClusterModel):
             self.controllers.memory.book(change)
         self.controllers.memory.forget_revisions()
 
+    def made(self, tasks: list[Task]) -> None:
+        self.report_volumes(tasks)
+
     def _predict_outcome(self, task: Task) -> TaskState:
         service = self.store.services.get(task.service_id)
         runs_once = service is not None and (service.job is not None or service.awaited)

@@ -12,11 +12,12 @@ import msgspec
 
 from swarm_agent.core.control.controllers import Controllers
 from swarm_agent.core.control.extensions import ControlExtensions
-from swarm_agent.core.control.tasks import predict_state
+from swarm_agent.core.control.tasks import get_mounts, predict_state
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.ids import new_id
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import AnyRecord, ContainerStatus, Node, Task, TaskStatus
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import Change, Group, Put, Store, StoreEntry, encode_entry
 
 STEPS = 500  # a cluster settles in far fewer
@@ -95,6 +96,16 @@ class ClusterModel:
     # --- nodes that obey -----------------------------------------------------------------------------------------
     def made(self, tasks: list[Task]) -> None:
         """Containers of these tasks were made."""
+
+    def report_volumes(self, tasks: list[Task]) -> None:
+        """Add the volumes that these tasks mount to the descriptions of their nodes."""
+        for task in tasks:
+            node = self.store.nodes.get(task.node_id)
+            volumes = {name for name in get_mounts(self.store, task) if not is_directory(name)}
+            if node is not None and not volumes.issubset(node.description.volumes):
+                held = tuple(sorted(volumes.union(node.description.volumes)))
+                about = msgspec.structs.replace(node.description, volumes=held)
+                self.write(msgspec.structs.replace(node, description=about))
 
     def _report(self) -> None:
         rows = []

@@ -40,6 +40,9 @@ class ClientSyntax(StrEnum):
         return self.is_ansible or self is ClientSyntax.SWARMCTL
 
 
+_SYNTAXES = {one.value: one for one in ClientSyntax}
+
+
 @dataclass
 class _Reader:
     syntax: ClientSyntax
@@ -51,7 +54,7 @@ _reader: ContextVar[_Reader | None] = ContextVar("reader", default=None)
 @contextlib.contextmanager
 def use_syntax(name: str) -> Iterator[ClientSyntax]:
     """Word the remedies of the block for a client. A name that this release lacks stands for Docker's CLI."""
-    reader = _Reader(next((one for one in ClientSyntax if one == name), ClientSyntax.DOCKER))
+    reader = _Reader(_SYNTAXES.get(name, ClientSyntax.DOCKER))
     token = _reader.set(reader)
     try:
         yield reader.syntax

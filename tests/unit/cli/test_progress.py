@@ -278,6 +278,7 @@ def test_colours(tmp_path: Path) -> None:
             home.backend.put(
                 replace(found, update_status=UpdateStatus(state="rollback_paused", message="a task failed"))
             )
+            home.backend.settle()  # the controller decides the change
             seen = await asyncio.to_thread(until, terminal.end, "see swarmctl why web")
             assert ("\x1b[31mweb  paused" in seen) == colour
             assert await asyncio.to_thread(terminal.code) == 2

@@ -218,7 +218,7 @@ def test_retry_restarts_only_failed_tasks(
         home.backend.settle()
         assert "swarmctl retry web" in await swarmctl(home, capsys, "why", "web")
         audited = []
-        store.watch(lambda *_: store.by and audited.append(store.did))
+        store.watch(lambda *_: store.by and store.did and audited.append(store.did))
         assert await swarmctl(home, capsys, "retry", "web") == "retrying 1 task of web\n"
         assert audited == ["retried tasks of service web"]
         home.backend.settle()

@@ -151,7 +151,7 @@ def test_new_service_on_the_data_of_a_dropped_one(shop, choice, mount, old, new,
 
 
 def test_deployment_names_a_dropped_service_that_stays(shop, monkeypatch):
-    monkeypatch.setattr(deployment, "_wait", lambda reader, *_: bool(reader.read()))
+    monkeypatch.setattr(deployment, "_wait", lambda reader, *_: bool(reader.read({})))
 
     async def story(s):
         s.write("compose.yaml", FILE)

@@ -6,22 +6,29 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
 from ansible.parsing.vault import VaultLib, VaultSecret
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_module, _typed_values
+from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 from ansible_collections.swarm.cluster.plugins.modules import swarm_launcher
 from ansible_collections.swarm.cluster.plugins.plugin_utils import asking, spellings
 
 from devtools import reference
+from swarm_agent.core.objects import features
 from swarm_agent.declarations.options import ServiceOptions
+from tests.ansible import test_outcomes
 from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.in_process import Modules
-from tests.unit.core.api.backend_double import play
+from tests.lib.ansible_modules import run_module
+from tests.lib.sim_cluster import simulation
+from tests.unit.core.api.backend_double import play, skip_monitoring
 
 KINDS = ("service", "secret", "config", "network")
-WEB = {"name": "web", "image": "web:1", "resolve_image": "never", "replicas": 0}
+WEB = {"name": "web", "image": "web:1", "resolve_image": "never", "replicas": 0, "wait_timeout": 20}
 PASSWORD = "hunter-2-of-the-vault"
 HOSTS = f"one\ntwo\n[all:vars]\nansible_connection=local\nansible_python_interpreter={sys.executable}\n"
 PLAY = """
@@ -41,7 +48,7 @@ PLAY = """
       poll: 1
     - swarm.cluster.swarm_service:
         {name: web, image: "web:1", resolve_image: never, replicas: 0, env_files: [$FOLDER/web.env],
-         env: {PIN: 007}, secrets: [{secret_name: key}]}
+         env: {PIN: 007}, secrets: [{secret_name: key}], wait_timeout: 20}
     - swarm.cluster.swarm_service: {name: web, replicas: 2}
       check_mode: true
       diff: true
@@ -68,6 +75,13 @@ def test_agent_knows_every_option_of_a_service():
     assert {*_service_module._SENT, "resolve_image"} == set(ServiceOptions.__struct_fields__)
 
 
+async def run_beside_controllers(home, function, *arguments, **settings):
+    running = asyncio.create_task(asyncio.to_thread(function, *arguments, **settings))
+    while not (await asyncio.wait([running], timeout=0.2))[0]:
+        home.backend.settle()
+    return running.result()
+
+
 def launch(folder, kind, **options):
     """Run the launcher as Ansible does, in a Python that has only its standard library."""
     request = asking.build_request(kind, options, check_mode=False, diff=False)
@@ -83,7 +97,10 @@ def launch(folder, kind, **options):
 
 
 @pytest.mark.slow
-def test_host_needs_only_the_standard_library_and_ignores_its_working_directory(tmp_path, capsys):
+def test_host_needs_only_the_standard_library_and_ignores_its_working_directory(
+    tmp_path, capsys, monkeypatch
+):
+    skip_monitoring(monkeypatch)
     (tmp_path / "json.py").write_text("raise SystemExit(3)")
     tasks = [("service", WEB), ("service", {"name": "web", "state": "stopped", "wait": False})]
     tasks += [("network", {"name": "net"}), ("secret", {"name": "key", "data": "a", "owner": "shop"})]
@@ -91,7 +108,9 @@ def test_host_needs_only_the_standard_library_and_ignores_its_working_directory(
     async def story(home):
         Modules(home, capsys)
         for kind, options in tasks:
-            result, size = await asyncio.to_thread(launch, tmp_path, kind, socket=home.path, **options)
+            result, size = await run_beside_controllers(
+                home, launch, tmp_path, kind, socket=home.path, **options
+            )
             assert (result.get("msg"), size < 50_000) == (None, True)
 
     play(tmp_path, story)
@@ -99,7 +118,8 @@ def test_host_needs_only_the_standard_library_and_ignores_its_working_directory(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pipelining", ["true", "false"])
-def test_playbook(tmp_path, capsys, pipelining):
+def test_playbook(tmp_path, capsys, monkeypatch, pipelining):
+    skip_monitoring(monkeypatch)
     secret = VaultSecret(b"key")
     vault = VaultLib([("default", secret)]).encrypt(PASSWORD, secret).decode()
     (tmp_path / "play.yml").write_text(PLAY.replace("VAULT", json.dumps(vault)))
@@ -111,7 +131,7 @@ def test_playbook(tmp_path, capsys, pipelining):
     async def story(home):
         Modules(home, capsys)
         words = ("play.yml", "-vvv", "--vault-password-file=key", "-e", f"api={home.path}")
-        done = await asyncio.to_thread(run_playbook, tmp_path, HOSTS, *words, **settings)
+        done = await run_beside_controllers(home, run_playbook, tmp_path, HOSTS, *words, **settings)
         assert "ok=5 changed=4 unreachable=0 failed=0 skipped=0 rescued=0 ignored=1" in done.output
         assert PASSWORD not in done.output
         assert "env.PIN: put the value in quotes" in done.output
@@ -147,3 +167,26 @@ def test_env_file_must_be_utf_8(tmp_path):
     (tmp_path / "a.env").write_text("A=1", encoding="utf-16-le")
     with pytest.raises(_service_module.Invalid, match=r"a\.env.*save the file as UTF-8"):
         _service_module._read_env_file(0, str(tmp_path / "a.env"))
+
+
+@pytest.mark.slow
+def test_tasks_work_on_a_follower_at_the_previous_level(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(asyncio, "to_thread", test_outcomes.call_without_thread)
+    tasks = {
+        "swarm_network": {"name": "net"},
+        "swarm_secret": {"name": "key", "data": "first"},
+        "swarm_config": {"name": "site", "data": "second"},
+        "swarm_service": WEB | {"replicas": 1, "networks": ["net"], "secrets": [{"secret_name": "key"}]},
+    }
+    with simulation(1) as sim:
+        sim.cluster.feature_level = features.PREVIOUS
+        sim.run(sim.cluster.start(2, 0))
+        swarm = test_outcomes.Swarm(sim, None)
+        swarm.cluster = next(one for one in sim.cluster.hosts.values() if one is not sim.cluster.leader())
+        monkeypatch.setattr(Client, "exchange", lambda _client, *request: swarm.exchange(*request))
+        monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=swarm.sleep))
+        for module, options in tasks.items():
+            for check, changed in ((True, True), (False, True), (False, False)):
+                result = run_module(capsys, str(tmp_path / "unused"), module, check=check, **options)
+                assert (result.get("msg"), result["changed"]) == (None, changed), (module, check)
+        assert sim.cluster.store.feature_level == features.PREVIOUS

@@ -9,6 +9,7 @@ import yaml
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
+from devtools import reference
 from devtools.released import LATEST
 
 EXAMPLES = Path(__file__).parent / "released_examples" / f"{LATEST}.yml"
@@ -30,7 +31,7 @@ def list_calls(value):
 def read_argument_spec(name):
     module = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.{name}")
     if not hasattr(module, "main"):  # its action plugin takes the arguments
-        return yaml.safe_load(module.DOCUMENTATION).get("options", {})
+        return reference.documentation(Path(module.__file__)).get("options", {})
     stop = mock.patch.object(AnsibleModule, "__init__", side_effect=SystemExit)
     with stop as constructor, pytest.raises(SystemExit):
         module.main()

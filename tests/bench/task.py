@@ -49,9 +49,10 @@ def read_cpu_seconds() -> float:
     return sum(one.ru_utime + one.ru_stime for one in usages)
 
 
-def run_tasks(folder: Path, socket: str, module: str, count: int, *, may_change: bool = False) -> float:
+def run_tasks(folder: Path, socket: str, module: str, count: int, *, is_first: bool = False) -> float:
     options = {"name": module.rpartition(".")[2], "image": "registry.invalid/web:1", "replicas": 0}
     options |= {"env": {"LEVEL": "info"}, "resolve_image": False, "docker_host": f"unix://{socket}"}
+    options |= {"wait": False} if is_first and module == OURS else {}
     tasks = [{module: dict(options)} for _ in range(count)]
     (folder / "play.yml").write_text(
         yaml.safe_dump([{"hosts": "all", "gather_facts": False, "tasks": tasks}])
@@ -76,15 +77,13 @@ def run_tasks(folder: Path, socket: str, module: str, count: int, *, may_change:
         str(folder / "play.yml"),
     ]
     output = run(words, timeout=600).stdout
-    if not may_change and " changed=0 " not in output:
+    if not is_first and " changed=0 " not in output:
         raise Failure(f"the tasks should have changed nothing:\n{output}")
     return read_cpu_seconds() - before
 
 
 def measure(folder: Path, socket: str, runs: int) -> dict[str, list[float]]:
     found: dict[str, list[float]] = {OURS: [], PEER: []}
-    for module in found:
-        run_tasks(folder, socket, module, 1, may_change=True)
     for _ in range(runs):
         for module, seconds in found.items():
             one, many = (run_tasks(folder, socket, module, count) for count in (1, 1 + TASKS))
@@ -102,7 +101,14 @@ def main(words: list[str]) -> None:
         home.engine.answers |= {
             path: answering(body) for path, body in (ENGINE | {"/version": version}).items()
         }
-        found.update(await asyncio.to_thread(measure, Path(home.path).parent, home.path, runs))
+        folder = Path(home.path).parent
+        for module in (OURS, PEER):
+            await asyncio.to_thread(run_tasks, folder, home.path, module, 1, is_first=True)
+        home.backend.settle()
+        later = home.backend.now() + 60 * 10**9  # by when the leader has judged the creations
+        home.backend.now = lambda: later
+        home.backend.settle()
+        found.update(await asyncio.to_thread(measure, folder, home.path, runs))
 
     with tempfile.TemporaryDirectory(prefix="swarm-bench-") as folder:
         play(Path(folder), serve)

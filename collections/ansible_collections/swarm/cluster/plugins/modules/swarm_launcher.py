@@ -42,9 +42,10 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Declare a network, whose action runs this module
-  swarm.cluster.swarm_network:
-    name: backend
+- name: Run a task that an action has packed
+  swarm.cluster.swarm_launcher:
+    sources: "{{ packed_sources }}"
+    request: "{{ packed_request }}"
 """
 
 RETURN = r"""

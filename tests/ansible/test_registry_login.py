@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _registry_login
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.registries import scope_of

@@ -5,8 +5,8 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _builds
 
 from swarm_agent.cli.images import transport

@@ -18,7 +18,7 @@ from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.action.swarm_scope import select_scope
-from ansible_collections.swarm.cluster.plugins.module_utils import _units
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import option_values
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import is_automated
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
@@ -64,8 +64,8 @@ def check_variables(templar, hostvars, hosts, labelled=()):
         allowed = checked.validated_parameters.get(ALLOWED) or ()
         if values.get("swarm_remove_unlisted_after") and "swarm_remove_unlisted_after" not in allowed:
             try:
-                _units.nanoseconds(values["swarm_remove_unlisted_after"], "swarm_remove_unlisted_after")
-            except _units.Invalid as error:
+                option_values.nanoseconds(values["swarm_remove_unlisted_after"], "swarm_remove_unlisted_after")
+            except option_values.Invalid as error:
                 invalid.setdefault(str(error), []).append(host)
         names[host] = [name for name in variables if name not in allowed]
     problems = variable_problems(names, set(options))

@@ -9,7 +9,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
 from ansible_collections.swarm.cluster.plugins.module_utils._claims import ARGUMENTS
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import DeclaringAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Stepwise, switch

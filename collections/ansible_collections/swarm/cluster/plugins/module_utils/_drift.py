@@ -19,9 +19,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _platforms,
     _process,
     _python,
-    _units,
     _versions,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import option_values
 
 Json = dict[str, Any]
 ENGINE_DIRECTORY = Path("/etc/docker")
@@ -128,6 +128,6 @@ def is_node_as_desired(desired: Json) -> bool:
     labels = spec.get("Labels") or {}
     kept = {key: value for key, value in labels.items() if key in desired["keep_labels"]}
     try:
-        return bool(labels == {**kept, **_units.text_map(desired["labels"], "labels")})
-    except _units.Invalid:
+        return bool(labels == {**kept, **option_values.text_map(desired["labels"], "labels")})
+    except option_values.Invalid:
         return False  # swarm_node reports it

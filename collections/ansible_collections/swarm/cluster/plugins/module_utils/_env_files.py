@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._shared.bounded_read
     MAX_PROJECT_FILE_BYTES,
     read_file,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 _DEFINED = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*[=:]", re.MULTILINE)
 _USED = re.compile(r"\$\$|\$\{?(\w+)")

@@ -7,7 +7,7 @@ from ansible.module_utils.basic import _load_params
 from ansible_collections.swarm.cluster.plugins.module_utils import _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.assignments import find_option
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 
 def finish(module, label, run, assignments=None):

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import HUB_NAMES
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.hidden_values import HIDDEN, NEW, OLD
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 Json = dict[str, Any]
 REQUIRED_IF = [("state", "present", ("username", "password"))]

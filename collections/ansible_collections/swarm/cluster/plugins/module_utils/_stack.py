@@ -20,7 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files im
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.deployments import encode_file, send_project
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.image_names import strip_digest
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user, warn_if_unquoted
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 # The keys of a Compose file whose values are arbitrary text.
 _FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoint", "environment", "labels", "options", "sysctls", "test")

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils._registry_login import list_logins
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 Json = dict[str, Any]
 Key = tuple[str, str]

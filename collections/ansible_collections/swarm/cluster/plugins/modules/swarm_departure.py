@@ -112,9 +112,10 @@ from collections.abc import Collection
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _former_nodes, _units
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _former_nodes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared import option_values
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import departures, polling
 
 Json = dict[str, Any]
@@ -174,7 +175,7 @@ class DepartureModule:
         return {"changed": False, "removed": []}
 
     def prune(self) -> Json:
-        seconds = _units.nanoseconds(self.params["down_for"], "down_for") / 1e9
+        seconds = option_values.nanoseconds(self.params["down_for"], "down_for") / 1e9
         nodes = [node for node in self.client.get("/nodes") if node["ID"] in self.lost]
         self.lost = [node["ID"] for node in nodes if self.is_prunable(node, seconds)]
         result: Json = self.remove() if self.lost else {"changed": False, "removed": []}
@@ -288,7 +289,7 @@ def main() -> None:
     )
     try:
         result = DepartureModule(module).run()
-    except (ApiError, _units.Invalid) as error:
+    except (ApiError, option_values.Invalid) as error:
         module.fail_json(msg=f"{error}. {CONTINUES}" if module.params["resume"] else str(error))
     else:
         (module.fail_json if result.pop("failed", False) else module.exit_json)(**result)

@@ -126,7 +126,7 @@ import shlex
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, text_map
 
 EXIT_NO_RESULT = 125  # of swarmctl run
 NOT_STARTED = "swarmctl: the command was not started: "  # as swarmctl exec prints it

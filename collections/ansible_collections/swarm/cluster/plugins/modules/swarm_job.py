@@ -115,7 +115,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _change, _cli
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import changes, failed_jobs, jobs
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 
 def wait(client, job_id, iteration, timeout):

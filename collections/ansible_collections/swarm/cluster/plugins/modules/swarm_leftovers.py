@@ -74,7 +74,7 @@ undeclared:
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._leftovers import Leftovers
 from ansible_collections.swarm.cluster.plugins.module_utils._ownership import PlaybookModule
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 
 def main() -> None:

@@ -118,7 +118,7 @@ import time
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import assignments
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, text_map
 
 LIVE = ("running", "starting", "preparing", "ready")
 

@@ -306,7 +306,7 @@ import time
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption, _metadata, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import assignments
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds, text_map
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, nanoseconds, text_map
 
 ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "rotateManagerToken", "rotate_unlock_key": "rotateManagerUnlockKey"}
 

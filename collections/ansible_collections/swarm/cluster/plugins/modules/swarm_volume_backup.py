@@ -154,7 +154,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.backups import describe_damage
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 
 def has_data(volume: _volumes.Json) -> bool:

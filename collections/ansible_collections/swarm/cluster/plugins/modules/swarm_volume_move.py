@@ -123,7 +123,7 @@ loss_seconds:
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import build_path
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, nanoseconds
 
 
 def move(volumes: _volumes.VolumeClient, name: str) -> None:

@@ -25,8 +25,8 @@ from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _stack, _stack_module
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid, text_map
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 
 def _load_agent_package() -> None:

@@ -10,8 +10,8 @@ The first rule that applies decides:
    - its task does not run by its deadline (``deadlines``);
    - its tasks exit early ``MAX_FAILURES`` times in a row, one times out at its start, or they are given up;
    - during an update, a new task fails within the monitor period, a second one fails, or no node will accept
-     one (``update_placement``). A task whose image cannot be pulled has failed. During the retry of a paused
-     update, any exit counts.
+     one (``update_placement``). A task whose image cannot be pulled has failed, and so has one that ends for
+     good before the old one was stopped. During the retry of a paused update, any exit counts.
 5. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
 6. Its update is in progress: pending. With the failure action ``continue``, rules 3 to 5 wait for its end.
 7. A slot has no task that runs, or has crashed and not yet recovered (``recovery``): pending.
@@ -209,6 +209,11 @@ def _find_fatal_exit(tx: Transaction, service: Service, slot: SlotProgress, moni
     for count, task in enumerate(slot.exits):
         if count or not task.status.started_at or ended_at(task) - task.status.started_at < monitor:
             return task
+    if slot.is_tried and slot.task is None and any(task.ready for task in slot.old):
+        own = (task for task in tx.at(service.id, slot.key) if up_to_date(tx.view, task))
+        return max(
+            (task for task in own if task.status.state == TaskState.COMPLETE), key=ended_at, default=None
+        )
     if not slot.is_tried or slot.task is None or slot.task.failures < MAX_FAILURES:
         return None
     state = classify_slot(tx.view, service, tx.at(service.id, slot.key), tx.now)  # exits with 0 count here

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarm_agent.core.control.orchestrator.upgrades import describe_rollback_risk
-from swarm_agent.core.objects.enums import NodeState
+from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, RestartPolicy, ServiceSpec, UpdateConfig
 from tests.lib.specs import a_spec
@@ -72,3 +72,19 @@ def test_crash_loop_fails_although_a_window_keeps_its_policy_from_giving_up() ->
     web = c.create(a_spec(1, "bad", restart_policy=RestartPolicy(max_attempts=3, window=10 * SECOND)))
     c.advance(120)
     assert (c.service(web).change.state, c.service(web).change.cause) == ("failed", "task_ended")
+
+
+def test_update_fails_if_its_task_completes_while_the_old_one_still_runs() -> None:
+    c = make_cluster(1)
+    more = {
+        "update": UpdateConfig(order="start-first"),
+        "restart_policy": RestartPolicy(condition="on-failure"),
+    }
+    web = c.create(a_spec(**more))
+    c.advance(10)
+    c.update(web, a_spec(1, "web:2", **more))
+    c.advance(1)
+    c.fail(c.running(web)[-1], TaskState.COMPLETE)
+    c.advance(20)
+    assert (c.service(web).change.state, get_status(c, web).state) == ("failed", "paused")
+    assert count_images(c, web) == {"web:1": 1}

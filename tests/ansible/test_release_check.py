@@ -124,3 +124,13 @@ def test_module_that_only_asks_refuses_the_previous_release(run, kind, check):
         describe_manager(features.PREVIOUS), f"swarm_{kind}", header, name="a", check=check
     )
     assert UPGRADE in error
+
+
+@pytest.mark.parametrize(
+    ("states", "is_refused"), [(["down"], False), (["ready", "ready"], False), (["ready"], True)]
+)
+def test_previous_release_removes_any_host_but_the_last_working_proxy(run, states, is_refused):
+    spec = {"Labels": {"swarm-agent.proxy": "true"}}
+    nodes = [{"ID": f"n{index}", "Spec": spec, "Status": {"State": one}} for index, one in enumerate(states)]
+    error, _requests = run({"GET /nodes": nodes}, "swarm_maintenance", step="check_proxies", nodes=["n0"])
+    assert (bool(error), UPGRADE in error) == (is_refused, is_refused)

@@ -397,8 +397,12 @@ def ask(client: _client.Client, path: str, query: Json) -> Json:
 
 
 def check_proxies(module: AnsibleModule) -> Json:
-    query = {"leaving": ",".join(module.params["nodes"])}
-    if refusal := ask(_client.Client.of(module), "/swarm-agent/proxy-loss", query)["Refusal"]:
+    """Ask only if every working proxy host leaves. A lost host is removed before agents of 0.13 restart."""
+    client, leaving = _client.Client.of(module), module.params["nodes"]
+    proxies = {node["ID"] for node in _maintenance.list_proxies(client.get("/nodes"))}
+    if not (proxies and proxies.issubset(leaving)):
+        return {"changed": False}
+    if refusal := ask(client, "/swarm-agent/proxy-loss", {"leaving": ",".join(leaving)})["Refusal"]:
         raise ApiError(
             f"{refusal}, so it was not removed. Put a host into the proxies' group (swarm_proxies by "
             "default) and run the playbook swarm.cluster.site, or confirm the removal with --extra-vars "

@@ -4,6 +4,7 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun, parse_lists
+from ansible_collections.swarm.cluster.plugins.plugin_utils import asking
 from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
 
 from tests.ansible.in_process import Modules
@@ -144,3 +145,10 @@ def test_mapping_as_data_gets_a_warning_that_names_to_json(tmp_path, capsys, mon
     (warning,) = warnings
     assert warning.startswith("data: convert the value with to_json")
     assert "hunter2" not in warning
+
+
+def test_task_gets_timestamps_and_sets_as_a_module_does():
+    given = yaml.safe_load("{env: {FROM: 2027-01-02T03:04:05Z, DAY: 2027-01-02}, groups: !!set {audio}}")
+    params = asking.build_request("service", SERVICE | given, check_mode=False, diff=False)["params"]
+    assert params["env"] == {"FROM": "2027-01-02T03:04:05+00:00", "DAY": "2027-01-02"}
+    assert params["groups"] == ["audio"]

@@ -24,7 +24,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._masking import expa
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_options
 from ansible_collections.swarm.cluster.plugins.module_utils._validation import validate
 from ansible_collections.swarm.cluster.plugins.plugin_utils import host_sources
-from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
+from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_like_ansible
 
 Json = dict[str, Any]
 LAUNCHER = "swarm.cluster.swarm_launcher"
@@ -65,7 +65,7 @@ def _keep_paths(spec: Json) -> Json:
 def build_request(kind: str, arguments: Json, *, check_mode: bool, diff: bool) -> Json:
     """Return what ``_task.run`` takes. Raises ``InvalidOptions``."""
     try:
-        given = convert_to_plain(arguments)
+        given = convert_like_ansible(arguments)
     except (TypeError, ValueError) as error:
         raise InvalidOptions([f"options: put keys and long numbers in quotes: {error}"]) from error
     request = {"kind": kind, "check_mode": check_mode, "diff": diff}

@@ -10,6 +10,7 @@ While a playbook of the collection runs, Ansible looks for files beside that pla
 from __future__ import annotations
 
 import contextlib
+import datetime
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -90,6 +91,20 @@ def needs_facts(templar: Templar, loader: Any, variables: Variables) -> bool:
 def convert_to_plain(value: Any) -> Any:
     """Return a value with only JSON's types, and Vault's values decrypted."""
     return json.loads(json.dumps(value, default=_convert_to_text))
+
+
+def convert_like_ansible(value: Any) -> Any:
+    """Return a task's arguments as Ansible passes them to a module.
+
+    The lists spell a timestamp with a space instead. Neither may change, because that would replace tasks.
+    """
+
+    def convert(one: Any) -> Any:
+        if isinstance(one, datetime.date):
+            return one.isoformat()
+        return list(one) if isinstance(one, set) else _convert_to_text(one)
+
+    return json.loads(json.dumps(value, default=convert))
 
 
 def _convert_to_text(value: Any) -> str:

@@ -15,7 +15,7 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import CONTEXT, ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 Json = dict[str, Any]
@@ -67,17 +67,24 @@ def _open(client: Client, path: str, query: Json | None = None) -> Json:
         ) from error
 
 
+def require_drafts(client: Client) -> None:
+    """Raise ``ApiError`` unless this manager and the leader run 0.14 or later."""
+    with open_draft(client):
+        pass
+
+
 class RunClient(Client):
     """The client of check mode. Its first request about the swarm opens the run's draft.
 
-    ``run`` is from the action plugin. It has the name of the ``draft``, and under ``changed`` the ids of the
-    swarms in whose draft an earlier task has made a change. The loss of such a draft is an error. If the run
-    ``is_real``, and only single tasks are in check mode, it is a warning.
+    ``run`` is from the action plugin. It has the name of the ``draft``, and under ``changed`` the values
+    of ``joined`` of the earlier tasks that have made a change. The loss of such a draft is an error. If the
+    run ``is_real``, and only single tasks are in check mode, it is a warning.
     """
 
     def __init__(self, path: str, timeout: int, run: Json, warn: Callable[[str], None]) -> None:
         super().__init__(path, timeout)
         self._run, self._warn = run, warn
+        self.joined = ""  # identifies the draft once it is open
         self._unopened = _DRAFTS + (run.get("draft") or os.urandom(16).hex())
 
     def _prefix(self, path: str) -> str:
@@ -92,7 +99,9 @@ class RunClient(Client):
     def _join(self, draft: str) -> None:
         opened = _open(self, draft, {"simulate": "1"})
         self.swarm_id = opened["SwarmID"]
-        if not (opened["New"] and self.swarm_id in self._run.get("changed", ())):
+        # Each identity has drafts of its own, and a context may have another one than the sockets.
+        self.joined = self.swarm_id + (self.path if self.path.startswith(CONTEXT) else "")
+        if not (opened["New"] and self.joined in self._run.get("changed", ())):
             return
         if self._run.get("is_real"):
             self._warn(f"{_FORGOTTEN}, so this task compares with the swarm as it is")
@@ -104,9 +113,9 @@ class RunClient(Client):
 
 
 def build_report(client: Client) -> Json:
-    """Return the result's key with the swarm's id, for the action plugin."""
-    # As a key, because Ansible masks the parts of values that equal a secret.
-    return {KEY: {json.dumps({"swarm": client.swarm_id}): ""}}
+    """Return the result's key with the swarm's id and the draft that the task has used, for the action plugin."""
+    report = {"swarm": client.swarm_id, "draft": client.joined if isinstance(client, RunClient) else ""}
+    return {KEY: {json.dumps(report): ""}}  # as a key, because Ansible masks secrets in values
 
 
 @contextlib.contextmanager

@@ -182,3 +182,16 @@ def test_check_mode_prunes_a_secret_that_an_earlier_task_would_free(roles):
     roles.declare("service", **freeing)
     result = roles.finish("service web", prune=True)
     assert predicted["changes"] == result["changes"] == ["remove secret key"]
+
+
+def test_nothing_is_pruned_through_an_agent_without_the_guards(roles, lists, monkeypatch):
+    def exchange(method, url, *more):
+        if "/drafts/" not in url:
+            return lists.exchange(method, url, *more)
+        return SimpleNamespace(status=404, getheader=lambda _name: None), b'{"message": "page not found"}'
+
+    roles.declare("secret", name="key", data=PASSWORD)
+    monkeypatch.setattr(lists.swarm, "exchange", exchange)
+    result = roles.run("leftovers", prune=True, run={"gaps": [], "declared": [["", "stack", "a", "shop"]]})
+    assert "swarm.cluster.upgrade" in result["msg"]
+    assert lists.list_names("secrets") == ["key"]

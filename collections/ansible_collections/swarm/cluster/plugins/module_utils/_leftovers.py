@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _claims, _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _claims, _client, _drafts
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner, release_shared
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
@@ -70,6 +70,8 @@ class Leftovers:
                 self.report.add_undeclared(
                     one, f"another playbook declared it last ({playbook or 'unknown'})"
                 )
+        if own and self._is_pruned:  # a leader of 0.13 would remove the secret of a backup target
+            _drafts.require_drafts(self._client)
         pruner.sweep(own, lambda _one: self._is_pruned, pruner.find_needing_deployment)
         if self._is_pruned:
             remaining = fetch_objects(self._client)

@@ -21,6 +21,7 @@ IMAGES = {
     "db:bad": Program(config=CONFIG, start_error="no such program"),
 }
 EPHEMERAL = {"swarm-agent.ephemeral-volumes": "all"}
+MAY_ROLL_BACK = RECOMMENDED | {"swarm-agent.interruptible": "true"}
 WORKERS = {"Placement": {"Constraints": ["node.role == worker"]}}
 
 
@@ -74,7 +75,7 @@ def test_data_survives_a_crash_an_update_a_rollback_a_power_cut_and_a_removal():
         await crash(c)
         await release(c, database("db:2"))
         assert read(c) == [1]
-        await release(c, database("db:bad"), guarded=True)
+        assert (await release(c, database("db:bad", MAY_ROLL_BACK), guarded=True))["State"] == "rolled back"
         await c.until_running("shop_db", 1)
         host = get_host(c)
         await host.power_cut()
@@ -114,7 +115,8 @@ def test_rollback_of_the_switch_keeps_the_data(way):
         await release(c, database(labels={}))
         write(c)
         policy = {"FailureAction": "rollback" if way == "automatic" else "pause"}
-        await release(c, database("db:bad", UpdateConfig=policy), guarded=way == "stack")
+        labels = RECOMMENDED if way == "service" else MAY_ROLL_BACK
+        await release(c, database("db:bad", labels, UpdateConfig=policy), guarded=way == "stack")
         if way == "service":
             found = await c.api("GET", "/services/shop_db")
             query = f"version={found['Version']['Index']}&rollback=previous"

@@ -4,10 +4,12 @@ import itertools
 
 import pytest
 from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _task
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 
 from swarm_agent.core.agent.tasks.container_words import health_of
 from swarm_agent.status.log_tail import shorten_line
+from tests.lib.ansible_modules import run_module
 
 
 @pytest.mark.slow
@@ -32,3 +34,14 @@ def test_secret_is_masked_on_either_side_of_a_cut():
 
 def test_part_of_a_secret_stays_where_nothing_was_cut():
     assert mask_secrets("postgres is starting...", {"postgres://app:hush@db"}) == "postgres is starting..."
+
+
+def test_password_is_masked_in_the_warnings_of_a_task(monkeypatch, capsys):
+    def declare(task):
+        task.warn("the registry refuses hunter2")
+        return {"changed": False}
+
+    monkeypatch.setattr(_task.HostTask, "declare", declare)
+    login = {"username": "me", "password": "hunter2"}
+    result = run_module(capsys, None, "swarm_service", name="web", registry_auth=login)
+    assert result["warnings"] == ["the registry refuses ********"]

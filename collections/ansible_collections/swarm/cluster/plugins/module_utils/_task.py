@@ -122,10 +122,10 @@ def _expand_paths(params: Json) -> Json:
 
 
 def run(request: Json) -> Json:
-    """Return the task's result. An error may quote a log, so secrets are masked in it."""
+    """Return the task's result. An error or a warning may quote a log, so secrets are masked in them."""
     task = HostTask(request)
-    result = task.declare()
+    result, secrets = task.declare(), expand_secrets(request["secrets"])
     if result.get("failed"):
-        result = mask_secrets(result, expand_secrets(request["secrets"]))
+        result = mask_secrets(result, secrets)
     report = {} if request["run"] is None or task.client is None else _drafts.build_report(task.client)
-    return {**result, **report, "warnings": task.warnings}
+    return {**result, **report, "warnings": mask_secrets(task.warnings, secrets)}

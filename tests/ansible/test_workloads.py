@@ -479,3 +479,12 @@ def test_agent_without_drafts_gets_no_write(lists, monkeypatch, check):
 def test_check_mode_lists_all_entries_for_a_new_swarm(lists):
     result = lists.run(check=True, new_swarm=True, socket="/nonexistent", services=[service()])
     assert result["changes"] == ["create service web"]
+
+
+def test_swap_of_ports_is_refused_with_its_remedy(lists):
+    first, second = [PORT], [PORT | {"published_port": 8081}]
+    lists.converge(services=[service("a", publish=first), service("b", publish=second)])
+    assert "two runs" in lists.refuse(services=[service("a", publish=second), service("b", publish=first)])
+    assert "two runs" not in lists.refuse(
+        services=[service("a", publish=second), service("b", publish=second)]
+    )

@@ -112,6 +112,22 @@ class WorkloadDraft:
                     yield f"{entry.label}: {first.label} also declares the {' '.join(key)}"
             if problem := self._find_problem(entry, members):
                 yield f"{entry.label}: {problem}"
+        if swapping := self._list_swapping():
+            yield (
+                f"{' and '.join(run.entry.label for run in swapping)} each need what another of them has. "
+                "Swap it in two runs: first remove it from one entry, and then add it to the other"
+            )
+
+    def _list_swapping(self) -> list[EntryRun]:
+        """Return the entries that are refused a port or route of another one, which is in the same state."""
+        found, earlier = self.runs, None
+        while found != earlier:
+            owners = {key: run for run in found for key in self.list_members(run.entry)}
+            found, earlier = [], found
+            for run in earlier:
+                if any(owners.get(("service", name), run) is not run for name in run.holders):
+                    found.append(run)
+        return found if len(found) > 1 else []
 
     def _find_problem(self, entry: Entry, members: set[Key]) -> str:
         if entry.kind == "config" and entry.name.lower().startswith(RECORD_PREFIX):

@@ -4,7 +4,7 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun, parse_lists
-from ansible_collections.swarm.cluster.plugins.plugin_utils import asking
+from ansible_collections.swarm.cluster.plugins.plugin_utils import asking, spellings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
 
 from tests.ansible.in_process import Modules
@@ -152,3 +152,12 @@ def test_task_gets_timestamps_and_sets_as_a_module_does():
     params = asking.build_request("service", SERVICE | given, check_mode=False, diff=False)["params"]
     assert params["env"] == {"FROM": "2027-01-02T03:04:05+00:00", "DAY": "2027-01-02"}
     assert params["groups"] == ["audio"]
+
+
+def test_spelling_of_a_listed_number_is_found_in_the_inventory(tmp_path, monkeypatch):
+    warnings, text = [], "services:\n- env: {SSH: 22:22, PORT: 1342}\n"
+    monkeypatch.setattr(_typed_values, "warn", warnings.append)
+    (tmp_path / "group_vars/all").mkdir(parents=True)
+    (tmp_path / "group_vars/all/workloads.yml").write_text(text)
+    spellings.warn_about_numbers(yaml.safe_load(text), "", [tmp_path])
+    assert [one.partition(":")[0] for one in warnings] == ["services[0].env.SSH"]

@@ -1,10 +1,10 @@
-"""Warn about a variable whose number YAML has changed, by finding its spelling in the task's file."""
+"""Warn about a variable whose number YAML has changed, by finding its spelling in the run's files."""
 
 from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -12,21 +12,30 @@ import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_value
 
 _MAPPINGS = ("env", "environment", "labels", "container_labels")
+_VARIABLES = ("group_vars", "host_vars", "vars", "defaults")
 _ODD_NUMBER = r"[-+]?(?:0[0-9a-fA-Fx_]+|[1-9]\d*(?:[:_]\d+)+)"
 
 
-def warn_about_numbers(arguments: Mapping[str, Any], task_path: str) -> None:
-    """``task_path``: the file and the line, as the task's ``get_path`` returns them."""
+def warn_about_numbers(arguments: Mapping[str, Any], task_path: str, folders: Iterable[Path] = ()) -> None:
+    """``task_path``: the file and the line, as the task's ``get_path`` returns them.
+
+    ``folders``: those whose variables are searched too, as of the playbook, the inventory or a role.
+    """
     if not (numbers := list(_list_numbers(arguments, ""))):
         return
-    try:
-        text = Path(task_path.rpartition(":")[0]).read_text(encoding="utf-8")
-    except (OSError, ValueError):  # an ad hoc task has no file
-        return
+    files = (path for folder in folders for name in _VARIABLES for path in (folder / name).rglob("*"))
+    text = "\n".join(map(_read_text, [Path(task_path.rpartition(":")[0]), *files]))
     for path, key, value in numbers:
         pattern = rf"(?<![\w.-]){re.escape(key)}[\"']?: +({_ODD_NUMBER})(?= *(?:[,}}#]|$))"
         if any(_read(one) == value for one in re.findall(pattern, text, re.MULTILINE)):
             warn_about_value(path, "put the value in quotes: YAML reads it as a number, so 022 becomes 18")
+
+
+def _read_text(path: Path) -> str:
+    """Return "" for what is no text file. An ad hoc task has none."""
+    with contextlib.suppress(OSError, ValueError):
+        return path.read_text(encoding="utf-8") if path.is_file() else ""
+    return ""
 
 
 def _read(spelling: str) -> object:

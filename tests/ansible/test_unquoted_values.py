@@ -161,3 +161,9 @@ def test_spelling_of_a_listed_number_is_found_in_the_inventory(tmp_path, monkeyp
     (tmp_path / "group_vars/all/workloads.yml").write_text(text)
     spellings.warn_about_numbers(yaml.safe_load(text), "", [tmp_path])
     assert [one.partition(":")[0] for one in warnings] == ["services[0].env.SSH"]
+
+
+@pytest.mark.parametrize(("option", "path"), [("replica", "replica"), ("xyzzy", "xyzzy"), ("state", None)])
+def test_path_of_an_invalid_option_is_only_its_name(capsys, option, path):
+    result = run_module(capsys, None, "swarm_service", **SERVICE, **{option: "2"})
+    assert (result["failed"], result.get("path")) == (True, path)

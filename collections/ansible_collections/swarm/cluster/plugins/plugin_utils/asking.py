@@ -7,6 +7,7 @@ the interpreter, ``become``, ``environment``, ``async`` and pipelining.
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
@@ -28,6 +29,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables i
 
 Json = dict[str, Any]
 LAUNCHER = "swarm.cluster.swarm_launcher"
+_OPTION = re.compile(r"(?:unsupported option )?([^\s:;]+)(?:[:;]|$)")  # at the start of an error
 _FOREIGN: Json = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
 
 # Ansible imports an action before it forks, so this fills the cache once for all tasks.
@@ -43,7 +45,8 @@ def pack_arguments(request: Json) -> Json:
 class InvalidOptions(Exception):
     def __init__(self, errors: list[str]) -> None:
         super().__init__("; ".join(errors))
-        self.result = {"failed": True, "msg": str(self), "path": errors[0].partition(":")[0]}
+        named = _OPTION.match(errors[0])
+        self.result = {"failed": True, "msg": str(self), **({"path": named[1]} if named else {})}
 
 
 def build_argument_spec(kind: str) -> Json:

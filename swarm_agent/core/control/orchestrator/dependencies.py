@@ -3,7 +3,7 @@
 ``healthy`` and ``started`` apply to every task. ``completed`` applies to a revision until it has run, again
 if an update returns to it later, and to every run of a job. While it holds a revision back, the service is
 reconciled with the one that serves. A service with 0 replicas meets every condition, because a wait for it
-could never end.
+could never end. Only a run that is still in progress must end first.
 """
 
 from __future__ import annotations
@@ -60,9 +60,10 @@ def _unmet(view: View, service: Service, wanted: Dependency, revision_id: str = 
     other = named_service(view, service, wanted.service)
     if other is None:
         return f"waits for service {wanted.service}, which does not exist"
-    if defaults.has_no_replicas(other.spec):
-        return ""
     tasks = list(view.tasks.by("service", other.id))
+    if defaults.has_no_replicas(other.spec):
+        is_running = wanted.condition == "completed" and any(map(at_work, tasks))
+        return f"waits for service {other.spec.name} to complete" if is_running else ""
     if other.stopped_at and (wanted.condition != "completed" or not completed(view, other)):
         return f"waits for service {other.spec.name}, which is stopped"
     if wanted.condition == "completed":

@@ -76,8 +76,8 @@ def _decide_refusal(
     if stored is not None:
         routed = next(iter(view.services.by("name", stored.routed_service.lower())), None)
         reported = streaks.get(routed.id, ()) if routed else ()
-        ready = _select_ready(view, [one for one in reported if get_route_name(one.route_id) == stored.route])
-        latest = min(ready, key=lambda one: one.idle_s, default=None)
+        own = [one for one in reported if get_route_name(one.route_id) == stored.route]
+        latest = min(_select_staying(view, own), key=lambda one: one.idle_s, default=None)
         return None if routed is None or (latest and not latest.refusals) else stored
     if not is_open(view, service, now) or service.update_status is None:
         return None
@@ -108,7 +108,7 @@ def _decide_refusal(
 
 def _count_refusals(view: View, streaks: Sequence[RequestStreak], age_s: float) -> int:
     """Return how many requests got 4xx, if nothing else came since, and most got 2xx until ``age_s`` ago."""
-    ready = [one for one in _select_ready(view, streaks) if one.idle_s < age_s]
+    ready = [one for one in _select_staying(view, streaks) if one.idle_s < age_s]
     if not ready or not all(one.refusals and one.idle_s + one.refusing_s < age_s for one in ready):
         return 0
     if any(one.successes and one.idle_s + one.duration_s < age_s for one in ready):
@@ -334,6 +334,13 @@ def _select_ready(view: View, streaks: Sequence[RequestStreak]) -> list[RequestS
     return [one for one in streaks if (task := view.tasks.get(one.task_id)) is not None and task.ready]
 
 
+def _select_staying(view: View, streaks: Sequence[RequestStreak]) -> list[RequestStreak]:
+    """Return the streaks of ready tasks, without an old task that lingers beside its ready replacement."""
+    ready = [(one, task) for one in streaks if (task := view.tasks.get(one.task_id)) and task.ready]
+    replaced = {task.slot_key for _, task in ready if up_to_date(view, task)}
+    return [one for one, task in ready if task.slot_key not in replaced or up_to_date(view, task)]
+
+
 def _split(
     view: View, service: Service, route: HttpRoute, streaks: Sequence[RequestStreak]
 ) -> tuple[list[RequestStreak], list[RequestStreak]]:
@@ -351,13 +358,6 @@ def _split(
 def _is_failing(streaks: Sequence[RequestStreak]) -> bool:
     requests = sum(streak.requests for streak in streaks)
     return requests > 0 and sum(streak.errors for streak in streaks) >= FAILED_SHARE * requests
-
-
-def _is_watched(view: View, service: Service) -> bool:
-    """Whether a deployment that rolls back on failure has changed the service."""
-    stack = view.stacks.get(service.spec.labels.get(STACK_LABEL, ""))
-    last = stack.deployments[-1] if stack is not None and stack.deployments else None
-    return last is not None and last.state == "running" and service.spec.name in last.before
 
 
 def _has_starting_peer(view: View, service: Service, now: int) -> bool:

@@ -32,14 +32,14 @@ async def asgi(scope, receive, send):
 """
 _NODE = """
 const server = require("http").createServer((request, response) => {
-  if (request.url.startsWith("/refuse")) refusedAt = Date.now();
   if (request.url.startsWith("/refuse")) return response.writeHead(401, {"content-length": 2}).end("ok");
+  closes = true;
   request.resume().on("end", () => response.end("ok"));
 });
 server.listen(process.argv[1], "127.0.0.1");
-// Not between refused uploads, one of which would meet the closing of its kept connection.
-var refusedAt = 0;
-setInterval(() => Date.now() - refusedAt > 5000 && server.closeIdleConnections(), 200);
+// Not during a test of refused uploads, one of which would meet the closing of its connection.
+var closes = false;
+setInterval(() => closes && server.closeIdleConnections(), 200);
 """
 _NGINX = """
 daemon off; pid {folder}/pid; user root; events {{}}

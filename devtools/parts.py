@@ -108,7 +108,7 @@ _WITHOUT_HOSTS = (
     Part("sanity", "long", 5, setup="devtools.sanity --prime-venvs", command="devtools.sanity"),
 )
 _FEATURES = (
-    _cluster("api", 9, HOSTS, setup=f"{UNPACK}, devtools.hosts.releases", env=_PREINSTALLED),
+    _cluster("api", 11, HOSTS, setup=f"{UNPACK}, devtools.hosts.releases", env=_PREINSTALLED),
     _cluster(
         "services",
         10,
@@ -117,7 +117,7 @@ _FEATURES = (
         timeout=1200,
     ),
     _cluster("faults", 10, ENGINE),
-    _cluster("network", 15, HOSTS, setup=UNPACK),
+    _cluster("network", 16, HOSTS, setup=UNPACK),
     _cluster("projects", 7, HOSTS, setup=f"{PREPARE}, devtools.hosts.images.projects", timeout=1800),
     Part(
         "vendors",
@@ -131,13 +131,13 @@ _FEATURES = (
     _cluster("parity", 4, env="SWARM_PARITY_SEQUENCES=10"),
     _cluster(
         "volumes",
-        15,
+        20,
         f"{HOSTS} rsync btrfs restic rclone",
         setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors, devtools.hosts.images.stores",
         env=_PREINSTALLED,
         timeout=1500,
     ),
-    Part("https", "long", 14, f"{HOSTS} rsync", UNPACK, env=_PREINSTALLED),
+    Part("https", "long", 13, f"{HOSTS} rsync", UNPACK, env=_PREINSTALLED),
 )
 _FAULTS = (
     Part("host-faults", "long", 13, HOSTS, PREPARE, env=_PREINSTALLED, timeout=1800),

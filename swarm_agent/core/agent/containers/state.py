@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 import msgspec
@@ -76,6 +77,15 @@ class ContainerState(msgspec.Struct, frozen=True):
     @property
     def started_at(self) -> str:
         return str(self.details.get("StartedAt", ""))
+
+    @property
+    def ran_s(self) -> float | None:
+        """How long the container ran according to the engine. None unless the engine has seen its exit."""
+        ended = self.details.get("FinishedAt")
+        if self.phase is not ContainerPhase.EXITED or not (self.started_at and ended):
+            return None
+        ran = datetime.fromisoformat(ended) - datetime.fromisoformat(self.started_at)
+        return ran.total_seconds() if ran > timedelta() else None
 
 
 def parse_report(inspection: Json | None, known_id: str) -> ContainerState:

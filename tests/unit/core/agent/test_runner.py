@@ -56,7 +56,7 @@ class Script:
         self.task = TASK
         self.container = ContainerStatus(container_id="c")
         self.ports = ()
-        self.exited_at = None
+        self.exited_at = self.ran_s = None
         self.has_finished = False
         self.addresses = ()
         self.cues = cues

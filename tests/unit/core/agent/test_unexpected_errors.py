@@ -52,7 +52,7 @@ def test_a_bug_while_stopping_does_not_leave_a_task_hanging(monkeypatch: pytest.
         container = ContainerStatus()
         ports = ()
         addresses = ()
-        exited_at = None
+        exited_at = ran_s = None
         shutdowns = 0
 
         async def wait(self, runs: object) -> None:

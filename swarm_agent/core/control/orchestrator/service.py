@@ -48,6 +48,7 @@ LARGE = 1000  # tasks; a larger service is reconciled less often while it is bei
 SPACING = 10_000
 SMALL = 100  # tasks; the change of a larger service is judged less often, outside an update
 VERDICT_SPACING = 500_000  # likewise
+VERDICT_COST = 20  # of judging one task, in the budget of a pass
 VERDICT_DELAY = defaults.SECOND // 4  # after a task's change, so that a single verdict covers many
 
 
@@ -314,6 +315,7 @@ def _judge_change(tx: Transaction, service_id: str) -> None:
             tx.wake_by(Key(KeyKind.SERVICE, service_id), due)
             return
         tx.memory.verdict_times[service_id] = tx.now + tasks * VERDICT_SPACING
+    tx.view.meter.rows_read += tasks * VERDICT_COST
     verdict.store(tx, service, verdict.judge(tx.view, service, service.change, tx.now))
 
 

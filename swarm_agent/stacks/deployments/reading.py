@@ -91,4 +91,5 @@ def find_number(service: Service, at: int) -> int:
 
 
 def describe_failure(view: View, service: Service, message: str) -> str:
-    return format_failure(service.spec.name or "", message, is_job=runs_once(view, service))
+    is_job = service.job is not None or runs_once(view, service)
+    return format_failure(service.spec.name or "", message, is_job=is_job)

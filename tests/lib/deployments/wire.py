@@ -23,9 +23,10 @@ from tests.lib.sim_host import Killed, SimHost
 
 RESTART_S = 3.0  # until a killed daemon starts again
 STEP_S = 0.0001  # much less than a message or a write to the disk takes
-# Planning and waiting use POST too.
+# Planning and waiting use POST too, and only its commit makes a draft a write.
 _WRITE = re.compile(
-    r"(POST|PUT|DELETE) (?!.*/dry-run/).*/(deploy|rollback|control|run|versions|create|update)(\?|$)"
+    r"(POST|PUT|DELETE) ((?!.*/(dry-run|drafts)/).*/(deploy|rollback|control|run|versions|create|update)"
+    r"|.*/drafts/[^/]+/commit)(\?|$)"
 )
 CUTS: Counter[str] = Counter()  # that have happened in this process
 

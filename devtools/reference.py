@@ -285,7 +285,7 @@ EXTENSIONS = {
     "x-swarm-backup": "[Backs up the stack's data](../backups.md) to the named target.",
     "x-swarm-data": "[Sends the files of these mounts only once](../stacks.md#declare-a-mount-as-data).",
     "x-swarm-data-placement": "Starts the stack's new data on one node (`together`), or on several (`spread`).",
-    "x-swarm-defaults": "Chooses the file's [meaning](default-rules.md#composes-meaning): Compose's (`recommended`) or Swarm's (`docker`).",
+    "x-swarm-defaults": "Chooses the file's [meaning](../stacks.md#the-meaning-of-a-compose-file): Compose's (`recommended`) or Swarm's (`docker`).",
     "x-swarm-standbys": "Gives the stack's data 1 to 4 [standbys](../failover.md), or none with `0`. "
     "The long form has `count` and `volumes`.",
 }
@@ -334,8 +334,8 @@ def compose() -> str:
         GENERATED,
         "`swarmctl` reads these fields when it deploys a [stack](../stacks.md).",
         "A field that has no effect causes a warning, and a field that is not listed causes an error.",
-        "`volumes_from`, and some values of other fields, are [refused](stack-rules.md#refused-settings).",
-        "`pull_policy` is listed under *no effect*, but [some of its values](stack-rules.md#images) apply.\n",
+        "`volumes_from`, and some values of other fields, are [refused](../stacks.md#refused-settings).",
+        "`pull_policy` is listed under *no effect*, but [some of its values](../stacks.md#images) apply.\n",
         "## Keys of swarm-agent\n",
         "These are written at the top level of a file. `docker compose` ignores them.\n",
         "| key | effect |\n|---|---|\n"

@@ -63,7 +63,7 @@ SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`false` turns off the [encryption](../networking.md#encrypted-networks) between hosts, and `true` turns it on without waiting.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
-    RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](default-rules.md#composes-meaning).",
+    RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](../stacks.md#the-meaning-of-a-compose-file).",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"

@@ -127,9 +127,8 @@ def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]
 
 
 def build_navigation(readme: str, tracked: set[Path]) -> list[Any]:
-    rules = sorted(str(path) for path in tracked if path.match("docs/reference/*-rules.md"))
     notes = sorted(str(path) for path in tracked if path.match("docs/design/*.md"))
-    elsewhere = {*PINNED.values(), *FOR_CONTRIBUTORS.values(), *rules, *notes}
+    elsewhere = {*PINNED.values(), *FOR_CONTRIBUTORS.values(), *notes}
     entries: list[Any] = [{title: page} for title, page in FOR_CONTRIBUTORS.items()]
     entries.append({"Design notes": [note for note in notes if note not in FOR_CONTRIBUTORS.values()]})
     sections: dict[str, list[dict[str, str]]] = {}
@@ -139,7 +138,6 @@ def build_navigation(readme: str, tracked: set[Path]) -> list[Any]:
     return [
         *({title: page} for title, page in PINNED.items()),
         *({title: pages} for title, pages in sections.items()),
-        {"Rules": rules},
         {"For contributors": entries},
     ]
 

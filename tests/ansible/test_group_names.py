@@ -105,7 +105,7 @@ def test_workers_can_be_reset_without_managers_and_other_letter_case_only_warns(
 
 
 def test_example_of_the_manual_selects_one_environment(tmp_path):
-    text = (ROOT / "docs/reference/ansible-rules.md").read_text().partition("### Staging and production")[2]
+    text = (ROOT / "docs/ansible.md").read_text().partition("### Staging and production")[2]
     hosts, variables = re.findall(r"(?s)```(?:ini|yaml)\n(.*?)```", text)[:2]
     group_vars = {"all": yaml.safe_load(variables)}
     _, output = run(tmp_path, group_vars, "--limit=staging", playbook="site.yml", hosts=hosts + NO_SSH)

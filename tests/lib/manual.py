@@ -10,7 +10,7 @@ from typing import NamedTuple
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).resolve().parents[2]
-_REFERENCE = ("*-rules", "api", "modules")
+_REFERENCE = ("api", "modules")
 _PAGES = (
     "README.md",
     "docs/*.md",

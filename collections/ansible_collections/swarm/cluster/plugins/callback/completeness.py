@@ -10,6 +10,8 @@ short_description: Observe whether a run is complete, so that it may prune
 version_added: 0.13.0
 description:
   - M(swarm.cluster.swarm_leftovers) needs this callback to prune, because no module sees a skipped task.
+  - A task with a literal C(state) other than C(present), or of a service without C(image), may be skipped.
+    So may the tasks of this collection's own playbooks and roles.
   - It prints nothing.
 requirements:
   - C(callbacks_enabled = swarm.cluster.completeness) in the section C(defaults) of C(ansible.cfg)

@@ -381,15 +381,16 @@ def test_order_delay_parallelism_and_monitor(lab: Lab) -> None:
         update(lab, name, "--env-add=V=2")
     for name, at_once in (("stops", 1), ("starts", 2)):
         done = status(lab, name, "completed")
-        begins, ends = since(lab, name, done, "start"), since(lab, name, done, "die")
+        begins = since(lab, name, done, "start")
         replicas = len(begins)
+        all_given(lab, name, "V", "2", replicas)  # with start-first, the last old task stops only now
+        ends = since(lab, name, done, "die")
         assert (replicas, len(ends)) == ((3, 3) if name == "stops" else (4, 4))
         for slot, begin in by_slot(begins).items():
             assert (by_slot(ends)[slot].at < begin.at) == (name == "stops"), "who is first"
         for early, late in zip(begins, begins[at_once:], strict=False):
             assert late.at - early.at >= PACE - LATE, f"{at_once} at a time, and a rest between them"
         assert seconds(done["CompletedAt"]) - begins[-1].at >= PACE - LATE, "it is watched"
-        all_given(lab, name, "V", "2", replicas)
     lab[1].swarm("service", "rm", "stops", "starts")
 
 

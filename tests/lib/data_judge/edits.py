@@ -148,7 +148,7 @@ class Editor:
 
     def _confirm(self, message: str, *, copies: bool = False) -> None:
         new = self.layout.database._replace(confirmation=_CONFIRMATION.search(message)[1])
-        if "remove that label" in message:
+        if "has confirmed an earlier change" in message:
             self.layout.database = self.running = self.running._replace(confirmation="")
             self._withdraw(self.site.deploy)
         if copies and self.running.must_be_held(new) and new.name:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
-from unittest import mock
 
 import msgspec
 import pytest
@@ -257,29 +256,8 @@ def start_first_stops_at_once(m: pytest.MonkeyPatch) -> None:
 
 def updates_begin_with_the_first_slot(m: pytest.MonkeyPatch) -> None:
     """As they did: whether anything runs there or not."""
-    real = update._hand_out
-
-    def hand_out(
-        p: Any,
-        service: Service,
-        rules: Any,
-        touched: Any,
-        dirty: dict[Any, list[Task]],
-        older: Any,
-        seen: Any,
-    ) -> Any:
-        running = TaskState.RUNNING
-        shown = {
-            n: [
-                msgspec.structs.replace(t, status=msgspec.structs.replace(t.status, state=running))
-                for t in old
-            ]
-            for n, old in dirty.items()
-        }
-        with mock.patch.object(seen, "idle", set()):
-            return (yield from real(p, service, rules, touched, shown, older, seen))
-
-    m.setattr(update, "_hand_out", hand_out)
+    real = update._list_in_order
+    m.setattr(update, "_list_in_order", lambda *arguments: sorted(real(*arguments), key=lambda one: one[0]))
 
 
 def steps_of_an_update_are_never_forgotten(m: pytest.MonkeyPatch) -> None:

@@ -218,7 +218,8 @@ def test_task_with_a_host_port_keeps_its_data(site, request, is_read):
 
 @pytest.mark.slow
 def test_rollback_of_a_confirmed_image_unmounts_its_volume(site):
-    site.create("web:1", UpdateConfig={"FailureAction": "rollback", "Monitor": 10**10})
+    settings = {"FailureAction": "rollback", "Monitor": 10**10}
+    site.create("web:1", UpdateConfig=settings, Labels={"swarm-agent.interruptible": "true"})
     site.change(Image="nested:2", label="old", seconds=40)
     assert (site.cluster.service("shop_db").update_status.state, site.read()) == (
         "rollback_completed",

@@ -398,3 +398,13 @@ def test_numbers_of_changes_are_no_part_of_a_stacks_digest(shop):
     dropped = msgspec.msgpack.decode(encoded, type=type(stack))
     assert dropped != stack
     assert len({sum(SnapshotView(1, 1, 9, [[row]]).digests()) for row in (stack, dropped)}) == 1
+
+
+def test_migration_that_is_scaled_to_0_is_awaited_while_it_runs(shop):
+    shop.deploy(job=spec("exits:9", restart="none"), web=spec("web:1", labels=AFTER_JOB))
+    shop.sleep(3)
+    shop.scale(job=0)
+    shop.sleep(3)
+    assert shop.list_running() == ["exits:9"]
+    shop.sleep(6)
+    assert shop.list_running() == ["web:1"]

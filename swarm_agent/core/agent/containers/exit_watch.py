@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections.abc import Callable
 
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.containers.state import ProcessExit
@@ -19,6 +20,7 @@ from swarm_agent.core.system.shortages import is_shortage
 log = logging.getLogger(__name__)
 
 REPORT_S = 4.5  # for a working engine to report an exit; only it knows about OOM kills
+NOTICE_S = 0.5  # the first part of that, in which an idle engine has reported it
 DECISIVE_REPORT_S = 120.0  # the same, if the exit code decides about a restart and only the engine has it
 SHORTAGE_RETRY_S = 1.0
 
@@ -37,6 +39,7 @@ class ExitWatch:
         self._key = ("", 0)
         self._watching: asyncio.Task[None] | None = None
         self.exited = asyncio.Event()
+        self.on_late_report: Callable[[], None] = lambda: None  # the process has ended, its code is unknown
 
     @property
     def exit(self) -> ProcessExit | None:
@@ -77,7 +80,9 @@ class ExitWatch:
             return
         at = asyncio.get_running_loop().time()
         with self.health.expect_response():
-            await self._wait_for_engine(REPORT_S)
+            await self._wait_for_engine(NOTICE_S)
+            self.on_late_report()
+            await self._wait_for_engine(REPORT_S - NOTICE_S)
         code = await self._processes.read_exit_code(container)
         if code is None:  # the engine may have collected it, and be slow to clean up
             await self._wait_for_engine(DECISIVE_REPORT_S if self._decisive else REPORT_S)

@@ -79,7 +79,10 @@ def get_report_time(view: View, task: Task, now: int) -> int:
     """Return from when a task's stored state can be trusted. No monitor period ends before that.
 
     A new leader does not know what has happened during its election, until the task's node has reconnected.
+    A task whose process has ended is still stored as running until its engine has reported the exit.
     """
+    if task.status.cause == Cause.EXITING:
+        return now + REPORT_DELAY
     node = view.nodes.get(task.node_id)
     if node is None:
         return 0

@@ -282,8 +282,8 @@ def _complete(tx: Transaction, service: Service, progress: UpdateProgress, faile
         until = max(until, tx.now + verdict.POLL)
     if tx.now >= until:
         tasks = (task for task in tx.view.tasks.by("service", service.id) if task.ready)
-        new = {task.node_id: task for task in tasks if task.created_at >= status.started_at}
-        until = max((deadlines.get_report_time(tx.view, task, tx.now) for task in new.values()), default=0)
+        new = (task for task in tasks if task.created_at >= status.started_at)
+        until = max((deadlines.get_report_time(tx.view, task, tx.now) for task in new), default=0)
     if tx.now < until:
         tx.wake(key, until)
         return

@@ -15,6 +15,7 @@ from swarm_agent.core.control.orchestrator.deadlines import find_deadline, get_r
 from swarm_agent.core.control.scheduler.start_order import choose_settings, starts_first
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -40,6 +41,7 @@ def _keeps_last_old_task(tx: Transaction, service: Service, new: Task) -> bool:
     """Apply rule 1."""
     if service.id not in tx.serving:
         ready = [task for task in tx.view.tasks.by("service", service.id) if task.ready]
+        ready = [task for task in ready if task.status.cause != Cause.EXITING]
         starts = (task.status.started_at for task in ready if task.revision_id == service.revision_id)
         old = {task.slot_key for task in ready if task.revision_id != service.revision_id}
         tx.serving[service.id] = old, min(starts, default=new.status.started_at)

@@ -4,10 +4,18 @@ import asyncio
 
 import pytest
 
+from swarm_agent.core.agent.conditions import LocalConditions
+from swarm_agent.core.agent.containers.exit_watch import ExitWatch
+from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.containers.state import parse_report
+from swarm_agent.core.agent.engine.engine_health import EngineHealth
 from swarm_agent.core.agent.tasks.runner import Runner
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.core.objects.stored.records import ContainerStatus
+from tests.lib import virtual_loop
+from tests.unit.core.agent.test_exit_watch import RefusingProcesses
 from tests.unit.core.agent.test_runner import Script
 
 STARTED, NEVER = "2027-01-10T09:35:51.330000001Z", "0001-01-01T00:00:00Z"
@@ -38,3 +46,22 @@ def test_task_ends_with_its_process_and_never_after_the_report(ran_s, expected):
         return runner.status.finished_at
 
     assert asyncio.run(story()) == expected * SECOND
+
+
+@pytest.mark.parametrize(("engine_s", "expected"), [(0.1, ""), (3, Cause.EXITING)])
+def test_exit_that_a_slow_engine_has_not_reported_is_announced(engine_s, expected):
+    async def story():
+        script, reports = Script(), []
+        runner = Runner(script, lambda _, status: reports.append(status), lambda: SECOND)
+        runner.desired = TaskState.RUNNING
+        runner._move(TaskState.RUNNING, "started")
+        health = EngineHealth(None, LocalConditions(), None)
+        watch = ExitWatch(HostContainers(None, RefusingProcesses()), health, decisive=False)
+        watch.on_late_report = script.report_exiting
+        watch.follow(ContainerStatus(container_id="c", pid=7))
+        await asyncio.sleep(engine_s)
+        watch.follow(ContainerStatus(container_id="c"))
+        await asyncio.sleep(5)
+        return reports[-1].state, reports[-1].cause
+
+    assert virtual_loop.run(story()) == (TaskState.RUNNING, expected)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.upgrades import describe_rollback_risk
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, RestartPolicy, ServiceSpec, UpdateConfig
@@ -65,6 +67,23 @@ def test_new_leader_awaits_the_reports_of_a_node(order: str) -> None:
     assert get_status(c, web).state == ("updating" if order else "")
     c.advance(2)
     assert c.service(web).change.state == "succeeded"
+
+
+@pytest.mark.parametrize("order", ["", "stop-first", "start-first"])
+def test_task_whose_process_has_ended_outlives_no_monitor_period(order: str) -> None:
+    c = make_cluster(1)
+    settings = UpdateConfig(parallelism=1, order=order or None)
+    web = c.create(a_spec(update=settings))
+    if order:
+        c.advance(10)
+        c.update(web, a_spec(1, "web:2", update=settings))
+    c.advance(3)
+    running = count_images(c, web)
+    (new,) = (task for task in c.store.tasks.all() if task.revision_id == c.service(web).revision_id)
+    c.write(replace(new, status=replace(new.status, message_code=Cause.EXITING.value)))
+    c.advance(20)
+    assert (c.service(web).change.state, count_images(c, web)) == ("pending", running)
+    assert get_status(c, web).state == ("updating" if order else "")
 
 
 def test_crash_loop_fails_although_a_window_keeps_its_policy_from_giving_up() -> None:

@@ -274,7 +274,7 @@ def _awaits_history(deployment: Deployment, outcome: ChangeOutcome, *, is_latest
     unknown = [name for name in list_changed(deployment) if name in stored and stored[name].state == PENDING]
     if outcome.state == SUCCEEDED:
         return bool(unknown)
-    return outcome.state == FAILED and outcome.service in unknown and not outcome.is_blocked
+    return outcome.state in (FAILED, ROLLED_BACK) and outcome.service in unknown and not outcome.is_blocked
 
 
 def _recall_failure(deployment: Deployment) -> ChangeOutcome:

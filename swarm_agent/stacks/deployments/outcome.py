@@ -23,6 +23,7 @@ from swarm_agent.core.control.orchestrator.dependencies import runs_once
 from swarm_agent.core.control.service_changes import get_change
 from swarm_agent.core.control.slot_states import StateReason
 from swarm_agent.core.control.stack_members import list_services
+from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.change_records import ChangeKind, ServiceChange
@@ -292,6 +293,8 @@ def _recall(name: str, result: ServiceResult) -> ChangeOutcome:
 def _await_rollback(
     view: View, stack: Stack, rollback: Deployment, failure: ChangeOutcome, now: int
 ) -> ChangeOutcome:
+    if warnings := decoder.decode_rollback_warnings(rollback.message):  # no response has carried them
+        failure = failure._replace(message=f"{failure.message}; warning: {warnings}")
     if rollback is not stack.deployments[-1]:  # the services' state is no longer that of the rollback
         return _combine(failure, ChangeOutcome(SUCCEEDED))
     outcomes = _follow_deployment(view, stack, rollback, rollback.at, now)

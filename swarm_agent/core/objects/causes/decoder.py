@@ -70,6 +70,11 @@ def reword_undone_failure(failure: str) -> str:
     return re.sub(r"^(\w+ \S+: update) paused ", r"\1 failed ", failure)
 
 
+def decode_rollback_warnings(message: str) -> str:
+    """Return the warnings that follow the subject in the message of a stack's automatic rollback."""
+    return message.partition("; ")[2]
+
+
 def decode_failed_service(failure: str) -> str:
     """Return the service or job that a deployment's failure is about. Its cause may name others."""
     return failure.partition(": ")[0].partition(" ")[2]

@@ -19,7 +19,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response, json_resp
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
-from swarm_agent.core.objects.remedies import get_syntax
+from swarm_agent.core.objects.remedies import ClientSyntax, get_syntax
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment
@@ -120,10 +120,11 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
 
 
 def _offer_to_go_on(outcome: ChangeOutcome, option: str) -> ChangeOutcome:
-    """Name the module's option with which a play passes a service that waits for a person."""
+    """Name the way in which a play passes a service that waits for a person. Entries lack ``option``."""
     if not (outcome.is_blocked and get_syntax().is_ansible):
         return outcome
-    return outcome._replace(message=f"{outcome.message}. To run the rest of the play meanwhile, set {option}")
+    step = "pass --skip-tags workloads" if get_syntax() is ClientSyntax.LIST else f"set {option}"
+    return outcome._replace(message=f"{outcome.message}. To run the rest of the play meanwhile, {step}")
 
 
 def describe_results(deployment: Deployment) -> list[Json]:

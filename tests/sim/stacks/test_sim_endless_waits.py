@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL
-from tests.sim.data.test_sim_left_data import LABEL, site  # noqa: F401
+from tests.sim.data.test_sim_left_data import LABEL, PG, site  # noqa: F401
 
 PLACE = {"placement": {"constraints": ["node.role==worker"]}}
 
@@ -28,6 +28,16 @@ def test_unchanged_task_fails_at_once_while_its_host_is_lost(site, loss):  # noq
     assert "set wait: false" in result["msg"]
     assert not apply(site, wait=False)[0].get("failed")
     assert not apply(site, labels={"swarm-agent.volume-affinity": "prefer"})[0].get("failed")
+
+
+def test_lists_get_a_remedy_that_their_entries_need_not_state(site):  # noqa: F811
+    entry = {"name": "shop_db", "image": "postgres:17", "resolve_image": "never", **PLACE}
+    lists = {"owner": "inventory", "services": [entry | {"mounts": [{"source": "old", "target": PG}]}]}
+    assert not site.project.apply("swarm_workloads", **lists).get("failed")
+    ((host, _),) = site.list_running()
+    site.do(host.power_cut(), 40)
+    message = site.project.apply("swarm_workloads", **lists)["msg"]
+    assert ("--skip-tags workloads" in message, "wait: false" in message) == (True, False)
 
 
 @pytest.mark.slow

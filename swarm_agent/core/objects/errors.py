@@ -58,7 +58,7 @@ class UserError(SwarmError):
 
     http_status = 400
     code = "InvalidArgument"
-    general_cause = Cause.INVALID
+    general_cause: str = Cause.INVALID
 
 
 class InvalidSpec(UserError):

@@ -113,7 +113,7 @@ class RunClient(Client):
 
 
 def build_report(client: Client) -> Json:
-    """Return the result's key with the swarm's id and the draft that the task has used, for the action plugin."""
+    """Return, for the action plugin, the swarm's id and the draft that the task has used."""
     report = {"swarm": client.swarm_id, "draft": client.joined if isinstance(client, RunClient) else ""}
     return {KEY: {json.dumps(report): ""}}  # as a key, because Ansible masks secrets in values
 

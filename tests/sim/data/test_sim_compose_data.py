@@ -253,7 +253,7 @@ def test_empty_start_can_be_undone(tmp_path, is_removed):
         labels = {"swarm-agent.leave-data": "shop_dir.postgres"}
         await use_database(c, folder, f"{folder}/postgres", deploy={"labels": labels})
         if not is_removed:
-            with pytest.raises(ApiError, match=f'leave-data: "{folder}/postgres"'):
+            with pytest.raises(ApiError, match=f"leave-data={folder}/postgres shop_db"):
                 await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1, "DryRun": True})
 
     play(story)

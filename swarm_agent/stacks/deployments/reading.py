@@ -40,7 +40,9 @@ def read(view: View, service: Service, now: int) -> ServiceChange:
 
 def read_present(view: View, service: Service, now: int) -> ServiceChange:
     """Return the record while it is pending, and afterwards the verdict on the service as it is now."""
-    change = get_change(service)
+    change, status = get_change(service), service.update_status
+    if change.kind == ChangeKind.RETRY and change.has_failed and status is not None and status.is_paused:
+        return change  # the update's status still has the cause of its first failure
     return read(view, service, now) if change.is_pending else judge_again(view, service, change, now)
 
 

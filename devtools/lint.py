@@ -52,6 +52,7 @@ def commands() -> dict[str, list[str]]:
             f"--project-dir={ROOT}",  # otherwise found by .git
             "--profile=production",
             "--strict",
+            "--skip-list=sanity[cannot-ignore]",  # two sanity tests cannot run a JSONARGS module
             "-q",
             *_NOT_ANSIBLE,
             "tests/bench/peer_play.yml",  # excluded too: only the benchmark downloads its collection

@@ -142,7 +142,7 @@ class SiteClient:
         value = self.layout.database.confirmation
         labels = {LEAVE_DATA: value} if value else {}
         if self.layout.database.is_crashing:  # it permits the automatic rollback
-            labels[f"{LABEL}interruptible"] = "true"
+            labels["swarm-agent.interruptible"] = "true"
         return labels if is_database(service) else {}
 
     def _build_update_config(self, service: str) -> Json:

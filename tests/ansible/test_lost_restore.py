@@ -69,11 +69,12 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     host = lose_cache(swarm, site)
 
     code, output = swarmctl("restore", "--all", "--dry-run")
-    assert (code, "--partial" in output, "pass --force" in output) == (2, False, False)
+    assert (code, "--partial" in output) == (2, False)
+    assert output.count("pass --force") == output.count("pass --force. Add --lost, which spares the healthy")
     assert f"keep the data of {FILES}, run swarmctl stack restore shop --lost\n" in output
     code, output = swarmctl("restore", "--lost")
     assert (code, list_restored(site)) == (2, [])
-    assert output.endswith("host is off, then pass --force. Add --lost, which spares the healthy volumes\n")
+    assert output.endswith("host is off, then pass --force\n")
     for option in ("--force", "--partial"):
         code, output = swarmctl("restore", "--all", option, "--partial", "--dry-run")
         assert code == 0
@@ -102,7 +103,7 @@ def test_module_restores_only_what_is_lost_and_warns_if_it_replaces_more(swarm, 
     lose_cache(swarm, site)
     assert swarm.run("swarm_volume_restore", stack="shop")["msg"].endswith("then set force: true")
     result = swarm.run("swarm_volume_restore", stack="shop", replace=True, check=True)
-    assert "remove replace=true" in result["msg"]
+    assert "remove replace: true" in result["msg"]
     result = swarm.run("swarm_volume_restore", stack="shop", replace=True, force=True, check=True)
     assert [warning.partition(",")[0] for warning in result["warnings"]] == [f"{FILES} is healthy on m1"]
     assert swarm.run("swarm_volume_restore", stack="shop", force=True)["volumes"] == [CACHE]

@@ -46,7 +46,7 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
 
     monkeypatch.setattr(CommandClient, "exchange", exchange)
     monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
-    monkeypatch.setattr(ShownOperations, "wait_for_services", lambda *_: set())
+    monkeypatch.setattr(ShownOperations, "_wait_for_service", lambda *_: None)
     return run
 
 

@@ -69,8 +69,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     host = lose_cache(swarm, site)
 
     code, output = swarmctl("restore", "--all", "--dry-run")
-    assert (code, "--partial" in output) == (2, False)
-    assert output.count("pass --force") == output.count("pass --force. Add --lost, which spares the healthy")
+    assert (code, "--partial" in output, "pass --force" in output) == (2, False, False)
     assert f"keep the data of {FILES}, run swarmctl stack restore shop --lost\n" in output
     code, output = swarmctl("restore", "--lost")
     assert (code, list_restored(site)) == (2, [])

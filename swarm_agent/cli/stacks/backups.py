@@ -170,8 +170,9 @@ def _plan_restores(
         try:
             plan = replacement.fetch_plan(path, name, body, only_lost=arguments.lost)
         except Failed as error:
-            needs_scope = error.offers("force") and not arguments.lost
-            errors[name] = f"{name}: {error}" + ". Add --lost, which spares the healthy volumes" * needs_scope
+            errors[name] = f"{name}: {error}"
+            if error.offers("force") and not arguments.lost:  # force alone replaces the healthy volumes too
+                errors[name] = errors[name].replace("pass --force", "pass --lost --force")
             continue
         if plan["BackupProblem"]:
             errors[name] = f"{name}: {replacement.format_remark(plan['BackupProblem'])}"

@@ -155,7 +155,8 @@ def test_exchange_of_ports_is_refused_before_anything_changes(lists):
     lists.converge(services=[service("a", publish=[PORT]), service("b", publish=[OTHER_PORT])])
     exchanged = [service("a", publish=[OTHER_PORT]), service("b", publish=[PORT]), service("c")]
     error = lists.refuse(services=exchanged)
-    assert [line.partition(":")[0] for line in error.splitlines()[:-1]] == ["service a", "service b"]
+    assert [line.partition(":")[0] for line in error.splitlines()[:2]] == ["service a", "service b"]
+    assert "two runs" in error
 
 
 def test_two_new_entries_cannot_have_one_route(lists):

@@ -30,7 +30,7 @@ def judge(streaks, state="updating", stored=None):
         route_errors=stored,
     )
     services = SimpleNamespace(get={"web": service}.get, all=lambda: [service])
-    view = SimpleNamespace(tasks={"new": new}, stacks={}, services=services)
+    view = SimpleNamespace(tasks={"new": new}, revisions={}, stacks={}, services=services)
     errors = decide(view, service, {"web": streaks}, 60 * 10**9)
     if errors and errors.broken_by:
         return errors.broken_by

@@ -47,7 +47,7 @@ and each is timed until all hosts run the image. Figures are medians and ranges 
 
 {table}
 
-Later uploads [read only the new layer](design/data.md#reading-a-build). The classic store compresses the
+Later uploads read only the new layer. The classic store compresses the
 other layers once for that; here, the push to the registry has already done so.
 """
 METHOD_FIRST = """\

@@ -1,4 +1,8 @@
-"""Gives addresses to containers that belong to no service, on attachable networks."""
+"""Gives addresses to containers that belong to no service, on attachable networks.
+
+A stopped container's address is reclaimed when another container asks for it, when the network is full or
+removed, and when stopped containers exceed a quarter of a network or 256 on a node.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 If an overlay had the subnet of a host's LAN, its tasks could not answer clients in that LAN: the replies would go into the overlay. If the node network
 had it, the host itself would lose its LAN.
+
+If nothing remains, as with a VPN route to 10.0.0.0/8, routes are ignored first, then LANs, but never the
+range around a host's address. The node network avoids 100.64.0.0/10 unless nothing else is free, because
+Tailscale drops those sources on other links, and may be installed later.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Owns the part that all nodes share, with the ports of the ingress mode. Ports of the host mode are entries of their node's own part, which
 ``network_view`` keeps.
+
+A port with ``publish.allow`` lists ``_NO_ADDRESS`` and has its real addresses in another field, so that a
+netd before 0.13 keeps it closed.
 """
 
 from __future__ import annotations

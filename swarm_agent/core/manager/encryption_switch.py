@@ -1,4 +1,8 @@
-"""Begins to encrypt a pending swarm once no node would be cut off. Leader only."""
+"""Begins to encrypt a pending swarm once no node would be cut off. Leader only.
+
+Each host then replaces its VXLAN devices. Bridges and tracked connections stay, and ``ov-node`` drops what
+would meanwhile leave by its default route. The swarm's label overrides ``Cluster.encrypted``.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The engine's local volumes, and the containers that use them."""
+"""The engine's local volumes, and the containers that use them.
+
+Engine 20.10 and early releases of 23 and 24 miscount a pool volume's mounts if they restart while a task uses
+it. Until their next restart they neither unmount nor remove it.
+"""
 
 from __future__ import annotations
 

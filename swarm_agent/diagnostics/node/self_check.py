@@ -5,6 +5,10 @@
 2. A fault is reported once two checks in a row have found it, and is withdrawn by the first that does not.
 3. An examination by the leader checks everything at once and thoroughly; its results need no confirmation.
 4. A restarted agent reports nothing before it could have confirmed a fault, so that none seems resolved.
+
+Above 60 nodes, a fault between two hosts that exchange no traffic takes more than 30 s to find. The other
+checks cover networks, the firewall, containers, the certificate and the host's DNS servers. After changes, a
+node compares its tasks and networks with the leader's, and managers compare their whole state.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@
    because another program could listen on the loopback interface of its host.
 2. The first push delivers the manifest, and the layers that the engine has never compressed.
 3. If a new layer or the configuration is still missing, a second push delivers it.
+
+The image gets the same digest as from ``docker save``, to which the client returns after any error. The
+classic image store compresses a layer that it has never pulled or pushed, which slows the first change after
+a local build.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 An engine that has missed an exit reports the container as running until it is stopped. The agent stops it
 only when the engine works again, because an earlier stop would make the engine kill the old pid.
+
+A missing shim may mean that a slow engine has collected the exit code, so a task whose restart depends on it
+waits ``DECISIVE_REPORT_S`` for the engine.
 """
 
 from __future__ import annotations

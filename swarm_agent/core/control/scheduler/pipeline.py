@@ -2,7 +2,7 @@
 
 As in swarmkit, a filter is enabled for some tasks, checks each node, and explains its rejections. Most rules
 need only that: a ``NodeCheck``, and a ``PlacementFilter`` whose ``build_check`` returns it. Plans, forecasts
-and ``swarmctl why`` then apply it too. ``docs/design/control.md`` has an example.
+and ``swarmctl why`` then apply it too. ``docs/design/control.md`` has the steps.
 """
 
 # ruff: noqa: ARG002 - the default methods ignore their arguments

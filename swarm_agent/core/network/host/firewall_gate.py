@@ -1,6 +1,9 @@
 """Decides when published ports obey the host's firewall, and loads the host's tables accordingly.
 
 ``kernel.gate_rules`` has the rules. Runs in the worker thread.
+
+A firewall is active if its chains are in the kernel, if ufw is enabled, or if firewalld runs. A failed
+check counts as active. The host itself, ``swarm0`` and the engine's bridges bypass the gate.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Reports how far the handover of each service's ports has come on this host. Runs in the worker thread."""
+"""Reports how far the handover of each service's ports has come on this host. Runs in the worker thread.
+
+``Draining`` misses the connections that ``docker-proxy`` relays.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 Owns ``ov-wg`` and the device in it, ``swarm-wg``. Tunnels whose outer sockets are there (``links``) can neither send in clear nor receive anything that
 no peer has sealed, whatever the host's rules and routes are. The device's own socket stays in the host's namespace, where the device was made: by the kernel,
 or by ``wireguard-go`` (``swarm-agent-wireguard.service``) if that has no WireGuard. Runs in the worker thread.
+
+The device fits the largest MTU of any network. With a smaller one, VXLAN would respond with ICMP errors,
+which do not reach a client through a virtual IP.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Owns the kernel's setting "forwarding" while nobody else wants it, and the settings by which links go on to take their addresses from router
 advertisements meanwhile, which a host that forwards ignores otherwise.
+
+While we have enabled forwarding, other forwarded traffic is dropped. A host without an IPv6 address rejects
+egress, so clients fall back. A local route to ``::1`` on ``swarm0`` replaces ``route_localnet``.
 """
 
 from __future__ import annotations

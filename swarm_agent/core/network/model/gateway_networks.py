@@ -2,7 +2,12 @@
 
 The engine's resolver answers for every container that shares an engine network with the client, before it
 forwards a query to netd. Containers cannot reach each other on the node network, so it must not answer from
-there. docs/design/network.md explains how these networks prevent that.
+there.
+
+So the engine sees the node network as an *internal* network with a gateway. Engines 20.10 to 29 answer from
+the client's first network that has the name, rank internal networks last, and still accept their gateway. A
+task with a host name of its own gets a private copy. Engine 28 cannot start the containers on ``LEGACY``, so
+the agent moves stopped ones.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 It takes no lock, so backups continue, and each read begins with an empty cache, as on a new host.
 Without any cache, restic would make a request for each directory.
+
+``restic restore`` would need space for the whole volume, and ``check --read-data`` would download all
+backups.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A snapshot has one entry: the volume's directory, which preserves its owner and mode, or the file ``dump``.
 That of a database's recipe has both.
+
+restic has one exit code for all unreadable files. A backup is accepted only if each of them was deleted or
+changed meanwhile, and had no I/O error.
 """
 
 from __future__ import annotations

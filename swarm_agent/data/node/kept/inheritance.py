@@ -1,6 +1,8 @@
 """Moves the data of anonymous volumes into the kept volumes that replace them.
 
 The folder is renamed, so the move is atomic, needs no space, and does not disturb a task that still runs.
+
+An anonymous volume cannot be mounted by name instead, because the engine deletes it with its first container.
 """
 
 from __future__ import annotations

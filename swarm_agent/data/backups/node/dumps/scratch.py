@@ -4,6 +4,9 @@ The restore is the real one, in a container with limits. A node runs one load at
 so that the next load or the next agent removes what a killed agent has left.
 
 A load fails only if the restore or the server rejects the data. Any other obstacle skips it.
+
+A false failure would suspend retention. The load starts the server itself, because an entrypoint would
+initialize an empty directory and hide a failure.
 """
 
 from __future__ import annotations

@@ -25,7 +25,11 @@ def adapt_container(body: Json, connect: Json, version: tuple[int, ...]) -> tupl
         check = {key: value for key, value in body["Healthcheck"].items() if key != "StartInterval"}
         body = {**body, "Healthcheck": check}
     body = _move_mac(body) if version >= (1, 44) else body
-    return _move_eth0_sysctls(body, connect) if version >= (1, 46) else (body, connect)
+    body, connect = _move_eth0_sysctls(body, connect) if version >= (1, 46) else (body, connect)
+    if version >= (1, 44) and connect:  # before, a container is created with one network
+        endpoints = body["NetworkingConfig"]["EndpointsConfig"] | connect
+        return {**body, "NetworkingConfig": {"EndpointsConfig": endpoints}}, {}
+    return body, connect
 
 
 def add_endpoint_sysctls(connect: Json, sysctls: dict[str, str]) -> Json:

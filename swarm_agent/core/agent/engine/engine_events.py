@@ -40,8 +40,11 @@ async def container_events(
     lost: Callable[[bool], None] = lambda _: None,
     outside: Callable[[Json], None] = lambda _: None,
     record: Callable[[Json | None], None] = lambda _: None,
+    is_expected: Callable[[str], bool] = lambda _: False,
 ) -> AsyncIterator[str | None]:
     """Yields ids of tasks whose containers have changed; None if any may have. Never ends.
+
+    The creation of a container is left out if ``is_expected`` accepts its task's id.
 
     ``lost`` is called with True when the stream breaks, and with False when it cannot be opened.
     ``outside`` is called with the events of containers that belong to no task.
@@ -60,7 +63,8 @@ async def container_events(
                         outside(event)
                     else:
                         record(event)
-                        yield task_id
+                        if event.get("Action") != "create" or not is_expected(task_id):
+                            yield task_id
         except (EngineError, EngineUnreachable) as err:
             log.warning("lost the engine's event stream for containers, reconnecting: %s", err)
             lost(was_open)

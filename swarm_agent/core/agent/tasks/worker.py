@@ -113,6 +113,7 @@ class Worker:
         self._again: dict[str, Assigned] = {}  # assigned again while their old container is being removed
         self._strays = Strays(containers, cluster_id, node_id, self._stray_gone)
         self._look = asyncio.Event()  # there may be strays
+        self._listed: set[str] | None = None  # ids of the tasks that had containers in the last sweep
         self._told = False  # a full assignment has arrived
         self._repairs = Repairs()  # what other programs did to containers
         self._began = now()
@@ -142,6 +143,7 @@ class Worker:
         await cancel_tasks(ending)
         await asyncio.gather(*(r.detach() for r in self.runners.values()))
         self.runners.clear()
+        self._listed = None
 
     # --- assignments ---------------------------------------------------------------------------------------------
     async def assign(self, full: bool, assignments: Iterable[Assigned], removed: Iterable[str]) -> None:
@@ -195,6 +197,8 @@ class Worker:
         )
         controller.set_ready_check(assignment.ready_check)
         controller.set_keeping(assignment.keeping)
+        if task.status.state <= TaskState.ASSIGNED and self._listed is not None:
+            controller.may_exist = task.id in self._listed
         self.runners[task.id] = Runner(
             controller,
             self._report,
@@ -261,6 +265,7 @@ class Worker:
         except SwarmError as err:
             log.warning("cannot check for containers that belong to no task, trying again: %s", err)
             return False
+        self._listed = {container.task_id for container in found}
         differing = container_check.with_engine(found, self.runners, [*self._closing, *self._again])
         self._lasting, self._swept = [one for one in differing if one in self._swept], differing
         names = {task_id: runner.controller.names for task_id, runner in self.runners.items()}
@@ -400,6 +405,7 @@ class Worker:
             self.health.record_lost_events,
             self._pass_outside_event,
             self._record_event,
+            self.runners.__contains__,  # a runner inspects what it has created
         ):
             if task_id is None or not self.owns(task_id):
                 self._look.set()

@@ -21,9 +21,12 @@ def test_container_is_adapted_to_the_version():
     }
     assert adapt_container(body, {}, (1, 41)) == (body, {})
     assert adapt_container(body, {}, (1, 48)) == (adapted, {})
-    assert adapt_container(body, {"front": {"DriverOpts": {"a": "b"}}, "back": {}}, (1, 48)) == (
-        body | {"HostConfig": adapted["HostConfig"]},
-        {"front": {"DriverOpts": options}, "back": {}},
+    connect = {"front": {"DriverOpts": {"a": "b"}}, "back": {}}
+    assert adapt_container(body, connect, (1, 41)) == (body, connect)
+    endpoints = {"n": {"DriverOpts": {"a": "b"}}, "front": {"DriverOpts": options}, "back": {}}
+    assert adapt_container(body, connect, (1, 48)) == (
+        adapted | {"NetworkingConfig": {"EndpointsConfig": endpoints}},
+        {},
     )
 
 

@@ -465,6 +465,21 @@ def test_a_container_that_ends_at_once_was_started(end: dict[str, Any]) -> None:
     run(story())
 
 
+@pytest.mark.parametrize(("is_poked", "inspections"), [(False, 2), (True, 3)])
+def test_wait_takes_the_inspection_of_the_start_unless_there_is_news(is_poked, inspections):
+    async def story():
+        ours, engine = controller(CREATED, RUNNING)
+        await ours.start()
+        if is_poked:
+            ours.poke()
+        waiting = asyncio.create_task(ours.wait())
+        await asyncio.sleep(60)
+        assert engine.calls.count("GET json") == inspections
+        waiting.cancel()
+
+    run(story())
+
+
 def on(*networks: str) -> dict[str, Any]:
     """Running, with ends on these of the engine's networks."""
     return {**RUNNING, "Networks": {name: {"EndpointID": f"end-of-{name}"} for name in networks}}

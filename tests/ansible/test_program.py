@@ -16,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_program
 
 from tests.lib.distribution import ROOT
 from tests.lib.loopback_sshd import write_script
-from tests.lib.wheels import write_pip, write_wheel
+from tests.lib.wheels import write_installer, write_wheel
 
 
 @pytest.fixture
@@ -24,7 +24,10 @@ def install(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(swarm_program, "compile_in_background", lambda _command: False)
     files = {f"{name}/__init__.py": "" for name in ("swarm_agent", "swarm_agent/apprise", "apprise", "yaml")}
     with tarfile.open(tmp_path / "wheels.tar", "w") as archive:
-        for wheel in (write_wheel(tmp_path / "swarm_agent-1-py3-none-any.whl", files), write_pip(tmp_path)):
+        for wheel in (
+            write_wheel(tmp_path / "swarm_agent-1-py3-none-any.whl", files),
+            write_installer(tmp_path),
+        ):
             archive.add(wheel, wheel.name)
 
     def run(version):

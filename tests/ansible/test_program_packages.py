@@ -2,7 +2,6 @@
 
 import base64
 import gzip
-import importlib.util
 import json
 import os
 import shutil
@@ -33,7 +32,7 @@ from packaging import tags
 from devtools.hosts import pki
 from devtools.hosts.package_index import IndexHandler, PackageIndex
 from tests.lib.distribution import ROOT
-from tests.lib.wheels import PIP, write_pip, write_wheel
+from tests.lib.wheels import INSTALLER, write_installer, write_wheel
 
 ALPHA, BETA = "alpha-1.0-py3-none-any.whl", "beta_lib-1.0-py3-none-any.whl"
 TAGS = _wheels.list_tags((3, 11), "x86_64", "2.36")
@@ -267,7 +266,7 @@ def test_invalid_index_is_rejected(setting):
 def test_lock_file_is_understood(tmp_path):
     pins, text = _dependencies.read_pins(ROOT / "requirements.lock"), (ROOT / "requirements.lock").read_text()
     assert sum(len(one.hashes) for one in pins[:-1]) == text.count("--hash")
-    assert pins[-1].project == "pip"
+    assert pins[-1].project == "installer"
     (tmp_path / "lock").write_text(f"--index-url https://index.invalid\n{text}")
     assert _dependencies.read_pins(tmp_path / "lock") is None
 
@@ -296,9 +295,10 @@ class Host:
         files[f"swarm_agent-{version}.dist-info/entry_points.txt"] = commands
         write_wheel(self.source / f"swarm_agent-{version}-py3-none-any.whl", files)
         write_lock(
-            self.source / "requirements.lock", *(one for one in self.wheels.iterdir() if one.name != PIP)
+            self.source / "requirements.lock",
+            *(one for one in self.wheels.iterdir() if one.name != INSTALLER),
         )
-        write_lock(self.root / "pip.lock", self.wheels / PIP)
+        write_lock(self.root / "pip.lock", self.wheels / INSTALLER)
 
     def gather(self, *_arguments):
         self.calls.append("pip")
@@ -350,7 +350,7 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path, wheels, capsys, monkeypatch):
-    write_pip(wheels)
+    write_installer(wheels)
     monkeypatch.setattr(_dependencies, "PIP_LOCK", tmp_path / "pip.lock")
     host = Host(tmp_path, wheels, capsys)
     python = _python.AgentPython(sys.version_info[:2], os.path.realpath(sys.executable))
@@ -417,23 +417,18 @@ def test_damaged_or_no_longer_pinned_wheel_is_not_reused(host, wheels):
 
 
 @pytest.mark.slow
-def test_real_pip_installs_the_commands_despite_the_hosts_settings(host, wheels, monkeypatch):
-    site = Path(importlib.util.find_spec("pip").origin).parents[1]
-    write_pip(
-        wheels, f"import runpy\nrunpy.run_path({str(site / 'pip/__pip-runner__.py')!r}, run_name='__main__')"
-    )
-    (host.root / "pip.conf").write_text("[global]\nuser = true\n")
-    monkeypatch.setenv("PIP_CONFIG_FILE", str(host.root / "pip.conf"))
-    monkeypatch.setenv("PIP_TARGET", str(host.root / "elsewhere"))
-    host.release("1", "import alpha, beta\ndef main(): print('started')")
+def test_installer_comes_from_its_wheel_and_is_not_installed(host, monkeypatch):
+    (host.root / "installer.py").write_text("raise SystemExit('the wrong one')")
+    monkeypatch.setenv("PYTHONPATH", str(host.root))
+    monkeypatch.chdir(host.root)
     assert host.count() == (0, 0, 3)
-    assert subprocess.check_output([host.directory / "current/bin/swarm-agent"], text=True) == "started\n"
+    assert not list(host.find("beta.py").parent.glob("installer*"))
 
 
-def test_failure_of_pip_is_reported_and_leaves_nothing(host, wheels):
-    write_pip(wheels, "raise SystemExit('No space left on device')")
+def test_failure_of_the_installer_is_reported_and_leaves_nothing(host, wheels):
+    write_installer(wheels, "raise OSError('No space left on device')")
     host.release("1")
-    assert host.install()["msg"].endswith("pip install failed: No space left on device")
+    assert host.install()["msg"].endswith("cannot unpack the wheels: OSError: No space left on device")
     assert not list(host.directory.iterdir())
 
 

@@ -2,9 +2,9 @@
 
 import zipfile
 
-PIP = "pip-1.0-py3-none-any.whl"
-# The real pip takes half a CPU second for each installation.
-UNZIPPING_PIP = """
+INSTALLER = "installer-1.0-py3-none-any.whl"
+# The tests on hosts run the real installer.
+UNZIPPING_INSTALLER = """
 import sys, sysconfig, zipfile
 for wheel in (word for word in sys.argv if word.endswith(".whl")):
     zipfile.ZipFile(wheel).extractall(sysconfig.get_path("purelib"))
@@ -25,5 +25,5 @@ def write_wheel(path, files):
     return path
 
 
-def write_pip(folder, program=UNZIPPING_PIP):
-    return write_wheel(folder / PIP, {"pip/__main__.py": program})
+def write_installer(folder, program=UNZIPPING_INSTALLER):
+    return write_wheel(folder / INSTALLER, {"installer/__init__.py": "", "installer/__main__.py": program})

@@ -183,7 +183,7 @@ def build_once(name: str, build: Callable[[Path], object]) -> list[Path]:
 
 
 def gather(source, python, machine, libc, given):
-    """The wheels of pip and the agent's dependencies for hosts of this kind. Versions with the same lock file share them."""
+    """The wheels of the installer and the agent's dependencies for hosts of this kind. Versions with the same lock file share them."""
     choice = ["--only-binary=:all:", "--implementation=cp", "--abi=" + python, "--abi=abi3", "--abi=none"]
     choice += ["--python-version=" + python[2:3] + "." + python[3:]]
     choice += ["--platform=" + name for name in platforms(machine, libc)]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: choose among wheels as pip does, before a host has pip."""
+"""PRIVATE to this collection: choose among wheels as pip does, on a host without pip."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _MAX_CA_BYTES = 32_000  # a larger file is a system's bundle, and hosts have the
 
 
 def read_pins(lock: Path) -> list[_wheels.Pin] | None:
-    """Return the lock file's packages and pip, or None if the file has a line that only pip understands."""
+    """Return the locked packages and the installer, or None if a line is one that only pip understands."""
     # ansible-core requires this package, but ansible-test imports plugins without it.
     from packaging.markers import InvalidMarker, Marker  # noqa: PLC0415
 

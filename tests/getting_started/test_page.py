@@ -7,7 +7,7 @@ from tests.lib.manual import ROOT, list_steps
 
 
 def test_blocks_have_no_comments_which_zsh_would_pass_as_arguments():
-    pages = ("README.md", "docs/quick-start.md", "docs/getting-started.md")
+    pages = ("README.md", "docs/roles.md", "docs/quick-start.md", "docs/getting-started.md")
     steps = [step for page in pages for step in list_steps(page)]
     blocks = [step.text for step in steps if step.language == "sh"]
     blocks += extract_commands(ROOT / "docs/hosts.md", "Replace a dead host")

@@ -196,6 +196,13 @@ def list_owners(view: View, service: Service, directories: Collection[ServerDire
     return found
 
 
+def list_rivals(view: View, service: Service, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
+    """Return the copies on which this service cannot start, because another one runs there or owns them."""
+    running = (use for use in list_open(view, directories) if live(use.task))
+    others = (use for use in running if use.task.service_id != service.id)
+    return [*others, *list_owners(view, service, directories)]
+
+
 def _has_claim(view: View, service: Service, other: VolumeClaim) -> bool:
     own = view.volume_claims.by("service", service.spec.name)
     return any((one.volume, one.current.node_id) == (other.volume, other.current.node_id) for one in own)

@@ -19,7 +19,7 @@ from swarm_agent.core.objects.databases.directories import (
     resolve_opened,
 )
 from swarm_agent.core.objects.errors import FailedPrecondition
-from swarm_agent.core.objects.kept_volumes import complete_spec
+from swarm_agent.core.objects.kept_volumes import complete_spec, normalize
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
@@ -120,6 +120,30 @@ def _has_copy(view: View, service: Service, mount: Mount) -> bool:
     return mount.source in claimed.union(*(get_mounts(view, one) for one in ran))
 
 
+def _is_shut_out(view: View, service: Service, mount: Mount, rivals: list[servers.DirectoryUse]) -> bool:
+    """Return whether the rivals have every node that the service could get with this mount."""
+    name = mount.source if mount.type == "volume" else normalize(mount.source)
+    own = view.volume_claims.by("service", service.spec.name)
+    awaited = {
+        c.current.node_id for c in own if c.volume == name and slot_volumes.waits_for_data(service, mount)
+    }
+    possible = awaited or {node.id for node in _list_nodes(view, service)}
+    return bool(possible) and possible <= {use.node.id for use in rivals}
+
+
+def _list_lasting_rivals(
+    view: View, service: Service, directory: ServerDirectory
+) -> list[servers.DirectoryUse]:
+    """Omit the tasks that are about to end, because the same change stops their service or its server."""
+
+    def lasts(use: servers.DirectoryUse) -> bool:
+        other = view.services.get(use.task.service_id)
+        is_owner = not use.task.id
+        return other is not None and directory in _list_all(other) and (is_owner or _count(view, other) > 0)
+
+    return list(filter(lasts, servers.list_rivals(view, service, [directory])))
+
+
 def _describe_other_service(view: View, service: Service, own: dict[ServerDirectory, Mount]) -> str:
     nodes = _list_nodes(view, service)
     copies = [*servers.list_copies(view, own), *servers.list_owners(view, service, own)]
@@ -133,7 +157,9 @@ def _describe_other_service(view: View, service: Service, own: dict[ServerDirect
             is_shared = any(servers.is_shared_on(node, directory, own[directory]) for node in used)
             has_own = servers.has_own_copies(service) or _has_copy(view, service, own[directory])
             is_near = not has_own and any(n in nodes for n in used)
-            if is_shared or is_near:
+            rivals = _list_lasting_rivals(view, service, directory)
+            is_rival = any(use.task.service_id == other.id for use in rivals)
+            if is_shared or is_near or (is_rival and _is_shut_out(view, service, own[directory], rivals)):
                 stack = service.spec.labels.get(STACK_LABEL)
                 is_hidden = stack and other.spec.labels.get(STACK_LABEL) != stack
                 user = f"a service outside stack {stack}" if is_hidden else f"service {other.spec.name}"

@@ -77,9 +77,7 @@ class ServerFilter(PlacementFilter):
         if not self.may_bind(view, service, revision):
             return None
         common = servers.list_common(service, data_mounts.complete_revision(service, revision))
-        others = (use for use in servers.list_open(view, common) if use.task.service_id != service.id)
-        uses = (*(use for use in others if live(use.task)), *servers.list_owners(view, service, common))
-        taken = frozenset(use.node.id for use in uses)
+        taken = frozenset(use.node.id for use in servers.list_rivals(view, service, common))
         has_replicas = bool(common) and not slot_volumes.has_one_slot(service)
         return ServerCheck(service.id if has_replicas else "", taken) if has_replicas or taken else None
 
@@ -122,11 +120,8 @@ class ServerHold(TaskHold):
 
 
 def _find_occupant(view: View, service: Service, task: Task) -> DirectoryUse | None:
-    """Return the server of another service that has opened the copy for which a task waits."""
-    own = servers.list_own(view, task, None)
-    others = [
-        one for one in servers.list_open(view, own) if one.task.service_id != service.id and live(one.task)
-    ]
+    """Return the server of another service that has the copy for which a task waits."""
+    others = servers.list_rivals(view, service, servers.list_own(view, task, None))
     awaited = claims.list_awaited(view, service, task) if others else []
     return next((one for one in others if any(c.current.node_id == one.node.id for c in awaited)), None)
 

@@ -251,6 +251,27 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
         assert (site.read(), site.list_filled()) == (["rows"], [NAME])
 
 
+@pytest.mark.parametrize(
+    ("query", "labels", "filled"),
+    [
+        ("keepVolumes=1", {}, [NAME]),
+        pytest.param("", {}, [NAME], marks=pytest.mark.slow),
+        pytest.param("keepVolumes=1", {"swarm-agent.ephemeral-volumes": "all"}, [], marks=pytest.mark.slow),
+    ],
+    ids=["pruned", "removed", "ephemeral"],
+)
+def test_task_that_ended_before_the_upgrade_leaves_its_data(site, query, labels, filled):
+    once = WORKERS | {"RestartPolicy": {"Condition": "none"}}
+    with start_before_upgrade(site):
+        site.create(template=once, Labels=labels)
+        site.change(Env=["A=1"])  # the earlier container has an empty volume
+        site.write()
+        site.crash()
+    site.do(site.cluster.api("DELETE", "/services/shop_db", None, query))
+    assert [one for host in site.cluster.hosts.values() for one in host.engine.containers] == []
+    assert site.list_filled() == filled
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("is_readable", [True, False])
 def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):

@@ -30,6 +30,7 @@ from swarm_agent.data.node.kept.image_files import StartingMount
 from swarm_agent.data.node.kept.inheritance import inherit_from_task
 from swarm_agent.data.node.kept.keeper import VolumeKeeper
 from swarm_agent.data.node.kept.ledger import Ledger
+from swarm_agent.data.node.kept.local_volumes import find_volume
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
@@ -130,6 +131,14 @@ class NodeKeptVolumes(NodePart):
         """Have the data of a donor taken over as soon as it has stopped."""
         if any(one.donor and one.donor.name == task.name for one in self._ledger.entries.values()):
             self._due.set()
+
+    async def prepare_removal(self, context: TaskContext, inspection: Json, paths: tuple[str, ...]) -> None:
+        """Rescue the data of a slot's last task, even if it had ended before nodes kept volumes."""
+        if context.donor:  # a later task has the slot's data
+            return
+        mounts = kept_volumes.build_task_mounts(context.task, context.revision.template, paths)
+        unnamed = [path for path in paths if not await find_volume(self._engine, mounts[path].source or "")]
+        self.observe_anonymous(context, inspection, tuple(unnamed))
 
     # --- the leader ----------------------------------------------------------------------------------------
     def handle_order(self, order: PartOrder) -> None:

@@ -33,18 +33,24 @@ class Exemptions:
         self._journal = journal
         self._joined: dict[str, EndpointEntry] = {}  # by id; the fields that matter here no longer change
         self._inspected: dict[str, bool] = {}  # by endpoint id: whether its container has the capability
+        # Ports and sandboxes by endpoint id, of the containers without the capability. Their verdict is final.
+        self._incapable: dict[str, tuple[str, str]] = {}
         self.unknown: frozenset[str] = frozenset()  # ids of the endpoints that ``decide`` knew too little of
 
     def decide(self, tasks: Iterable[LocalTask]) -> dict[str, bool]:
         """Return by the name of its port whether an endpoint is exempt. Undecided ones are left out."""
         restricted = {task.address: task.restricted for task in tasks}
-        verdicts: dict[str, bool] = {}
+        containers = self._list_containers()
+        verdicts = {port: False for port, _ in self._incapable.values()}
+        incapable = {sandbox for _, sandbox in self._incapable.values()}
         unknown: set[str] = set()
-        for endpoints in self._list_containers():
+        for sandbox, endpoints in containers.items():
             facts = (self._inspected.get(one.endpoint, one.exempt) for one in endpoints)
-            is_capable = next((fact for fact in facts if fact is not None), None)
+            is_capable = sandbox not in incapable and next((fact for fact in facts if fact is not None), None)
             if is_capable is None:
                 unknown.update(one.endpoint for one in endpoints)
+            elif not is_capable and endpoints[0].sandbox:
+                self._incapable |= {e.endpoint: (veth.port_name(e.endpoint), sandbox) for e in endpoints}
             verdict = _decide_container(endpoints, restricted, is_capable=is_capable)
             if verdict is not None:
                 verdicts |= {veth.port_name(one.endpoint): verdict for one in endpoints}
@@ -64,8 +70,12 @@ class Exemptions:
                 return
             await apply(await _fetch_capabilities(engine, self.unknown))
 
-    def _list_containers(self) -> Iterable[list[EndpointEntry]]:
-        keys = self._journal.keys(EndpointEntry)
+    def _list_containers(self) -> dict[str, list[EndpointEntry]]:
+        """Return the endpoints without a final verdict, by sandbox."""
+        listed = set(self._journal.keys(EndpointEntry))
+        for key in self._incapable.keys() - listed:
+            del self._incapable[key]
+        keys = sorted(listed.difference(self._incapable))
         read = (self._joined.get(key) or self._journal.get(EndpointEntry, key) for key in keys)
         entries = [entry for entry in read if entry is not None]
         self._joined = {entry.endpoint: entry for entry in entries if entry.sandbox}
@@ -73,7 +83,7 @@ class Exemptions:
         containers: dict[str, list[EndpointEntry]] = {}
         for entry in entries:
             containers.setdefault(entry.sandbox or entry.endpoint, []).append(entry)
-        return containers.values()
+        return containers
 
 
 def _decide_container(

@@ -10,7 +10,7 @@ import contextlib
 import logging
 import math
 import time
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from functools import partial
 
 from swarm_agent.core.network.host import entries, source_guard
@@ -95,7 +95,7 @@ class NetworkRepair:
         self._host_kept = math.inf  # since when the host's settings have been as they should
 
     def look(
-        self, spaces: Spaces, current: Plan, troubled: Container[str], *, thorough: bool = False
+        self, spaces: Spaces, current: Plan, troubled: Collection[str], *, thorough: bool = False
     ) -> NetworkTrouble:
         """Check and repair what other programs may have changed. ``troubled``: ids of networks that the last look could not repair; ``thorough``: compare
         everything with the plan, also what the kernel has reported no change of."""
@@ -115,7 +115,7 @@ class NetworkRepair:
         parts: dict[str, tuple[str, Callable[..., None]]] = {}
         if current.encryption is not None:
             try:
-                self._look_at_encryption(spaces, current.encryption)
+                self._look_at_encryption(spaces, current.encryption, sure=bool(troubled))
             except FAILURES as error:
                 what = f"encryption on this node cannot be repaired: {error}"
                 troubles |= {id_: what for id_, overlay in current.overlays.items() if overlay.encrypted}
@@ -174,8 +174,12 @@ class NetworkRepair:
                 links.make_overlay(spaces, overlay, rewrite=False)
         self._tunnel_source = node.data_addr
 
-    def _look_at_encryption(self, spaces: Spaces, encryption: EncryptionPlan) -> None:
-        with self._noting(spaces.get(WIREGUARD_NETNS)):
+    def _look_at_encryption(self, spaces: Spaces, encryption: EncryptionPlan, *, sure: bool) -> None:
+        space = spaces.get(WIREGUARD_NETNS)
+        if not (sure or self._poll or space.watch.stirred):
+            return
+        space.watch.stirred = False
+        with self._noting(space):
             self._encryption.make(spaces, encryption, following=True)
 
     def _look_at_overlay(

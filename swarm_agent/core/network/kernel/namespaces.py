@@ -145,7 +145,7 @@ def remove(name: str) -> None:
 def identity(name: str) -> int:
     """Inode of the namespace; 0 if there is none. It differs after the namespace was recreated."""
     try:
-        return path_of(name).stat().st_ino
+        return os.stat(f"{FOLDER}/{name}").st_ino  # noqa: PTH116 - each check calls it for every network
     except FileNotFoundError:
         return 0
 

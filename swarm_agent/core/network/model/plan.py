@@ -603,7 +603,12 @@ def _names(
 
 
 def in_order(addresses: list[str] | set[str]) -> tuple[str, ...]:
-    return tuple(sorted(set(addresses), key=lambda address: tuple(map(int, address.split(".")))))
+    return tuple(sorted(set(addresses), key=_split_address))
+
+
+@functools.lru_cache(maxsize=1024)  # each change sorts the addresses of all tasks of this host
+def _split_address(address: str) -> tuple[int, ...]:
+    return tuple(map(int, address.split(".")))
 
 
 def rotate(backends: tuple[str, ...], by: int) -> tuple[str, ...]:

@@ -80,6 +80,18 @@ def test_all_ports_of_a_task_get_one_verdict(files, exempt, restricted, expected
     assert [verdicts.get("vpn"), verdicts.get("vpo")] == [expected] * 2
 
 
+def test_final_verdict_covers_later_endpoints_and_ends_with_the_container(files):
+    exemptions = guard_exemptions.Exemptions(files)
+    files.put("n", EndpointEntry("n", "node", ADDRESS, "", sandbox="/s", exempt=False))
+    assert exemptions.decide(()) == {"vpn": False}
+    files.put("o", EndpointEntry("o", "app", "10.0.9.11", "", sandbox="/s"))
+    assert (exemptions.decide(()), exemptions.unknown) == ({"vpn": False, "vpo": False}, set())
+    for key in "no":
+        files.drop(EndpointEntry, key)
+    files.put("p", EndpointEntry("p", "app", "10.0.9.11", "", sandbox="/s", exempt=True))
+    assert exemptions.decide(()) == {"vpp": True}
+
+
 def test_container_of_an_earlier_release_is_inspected_until_the_engine_responds(files, monkeypatch):
     monkeypatch.setattr(guard_exemptions, "_PAUSES_S", (0,) * 4)
     files.put("e", EndpointEntry("e", "app", "10.0.9.11", "", sandbox="/s", attachment="a"))

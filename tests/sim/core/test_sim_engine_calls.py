@@ -20,22 +20,25 @@ def play(story):
         sim.run(run(sim.cluster))
 
 
-@pytest.mark.parametrize(("newest", "connects"), [((1, 48), []), ((1, 41), ["POST networks connect"])])
-def test_calls_of_a_start_on_an_overlay(newest, connects):
-    """The pull is not among them."""
+@pytest.mark.parametrize(
+    ("image", "inspections", "newest", "connects"),
+    [(f"web@sha256:{'a' * 64}", 1, (1, 48), []), ("web:1", 2, (1, 41), ["POST networks connect"])],
+)
+def test_calls_of_a_start_on_an_overlay(image, inspections, newest, connects):
+    """A tag is also pulled, and the real network lists the engine's networks once."""
 
     async def story(c, engine):
         engine.api = ApiVersions(newest=newest, oldest=(1, 24))
-        await c.create("first", 1)
+        engine.registry[image] = Program()
+        await c.create("first", 1, image)
         await asyncio.sleep(1)
         calls = []
         engine.on_call = lambda method, path: calls.append((method, *path.split("/")))
-        await c.create("web", 1, TaskTemplate={"Networks": [{"Target": "app"}]})
+        await c.create("web", 1, image, TaskTemplate={"Networks": [{"Target": "app"}]})
         await asyncio.sleep(1)
         assert len(c.running("web")) == 1
         assert [f"{one[0]} {one[2]} {one[-1]}" for one in calls if len(one) > 4 or "create" in one] == [
-            "GET images json",
-            "GET images json",
+            *["GET images json"] * inspections,
             "POST containers create",
             *connects,
             "GET containers json",

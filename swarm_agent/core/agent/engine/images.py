@@ -132,12 +132,14 @@ class Images:
         refresh: bool = True,
         task: Task | None = None,
         report: ReportDetail = lambda _detail, _code="": None,
+        on_pinned: Callable[[dict[str, Any]], None] = lambda _inspection: None,
     ) -> str:
         """Make the image available, and return the name or id to create a container from.
 
         ``logins``: values of X-Registry-Auth, tried in order. Without ``refresh``, or for a task that is
         migrating, a tag that is present is not looked up. ``report`` receives a description of a slow pull
-        or of a fallback, and "" when a pull has ended.
+        or of a fallback, and "" when a pull has ended. ``on_pinned`` receives the inspection of an id or
+        digest that is present, which no later pull can outdate.
 
         Raises:
             EngineError: there is no local image, and the pull failed.
@@ -146,6 +148,8 @@ class Images:
         pinned = is_image_id(image) or (reference is not None and reference.digest)
         image = to_local_name(image) if is_uploaded(image) else image
         named = await self._inspect(image)
+        if named is not None and pinned:
+            on_pinned(named)
         if named is not None and (pinned or not refresh or (task and MIGRATION in task.service_labels)):
             return image
         may_be_copied = reference is not None and reference.digest and not is_uploaded(image)

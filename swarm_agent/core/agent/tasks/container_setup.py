@@ -93,16 +93,19 @@ class ContainerSetup:
         self.is_leased = revision.singleton or 0 < task.lease == task.status.lease
         self._details: dict[str, tuple[str, str]] = {}
 
-    async def pull(self, image: str) -> str:
+    async def pull(self, image: str, on_pinned: Callable[[Json], None] = lambda _inspection: None) -> str:
         """Make an image available, and return the name or id that it has on this node."""
         logins, report = self._logins.get(image, ()), partial(self.set_detail, "image")
-        return await self._shared.images.ensure(image, logins, task=self._task, report=report)
+        return await self._shared.images.ensure(
+            image, logins, task=self._task, report=report, on_pinned=on_pinned
+        )
 
     async def pull_own(self, image: str) -> str:
         """Like ``pull``, for the task's own image. A task that has to wait afterwards does not pull again."""
         if not self.context.image:
-            local = await self.pull(image)
-            self.context = self.context._replace(image=local)
+            pinned: list[Json] = []
+            local = await self.pull(image, pinned.append)
+            self.context = self.context._replace(image=local, pinned_image=next(iter(pinned), None))
         return self.context.image
 
     async def prepare(self) -> None:

@@ -70,7 +70,7 @@ class NodeKeptVolumes(NodePart):
         if context.keeping is None:
             return mounts
         template, recorded = context.expand().template, context.keeping.image_paths
-        image = await self._engine.call("GET", f"/images/{context.image}/json")
+        image = context.pinned_image or await self._engine.call("GET", f"/images/{context.image}/json")
         config = image.get("Config") or {}
         found = {*(config.get("Volumes") or ()), *list_undeclared(template, config, recorded)}
         kept = kept_volumes.build_task_mounts(context.task, template, (*recorded, *found))

@@ -33,7 +33,7 @@ class Exemptions:
         self._journal = journal
         self._joined: dict[str, EndpointEntry] = {}  # by id; the fields that matter here no longer change
         self._inspected: dict[str, bool] = {}  # by endpoint id: whether its container has the capability
-        # Ports and sandboxes by endpoint id, of the containers without the capability. Their verdict is final.
+        # By endpoint id: port and sandbox of the containers without the capability, whose verdict is final.
         self._incapable: dict[str, tuple[str, str]] = {}
         self.unknown: frozenset[str] = frozenset()  # ids of the endpoints that ``decide`` knew too little of
 

@@ -20,7 +20,7 @@ from devtools.code_reference import render_codes
 from devtools.daemon_reference import GENERATED, render_configuration, render_metrics, render_routes
 from devtools.label_reference import render_labels
 from swarm_agent import cli
-from swarm_agent.cli.help import list_examples, walk_commands
+from swarm_agent.cli.help import list_examples, list_notes, walk_commands
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.compose.stack import read_stack
@@ -230,6 +230,7 @@ def swarmctl() -> str:
         found = list(_arguments(command))
         if found:
             out.append("| argument | |\n|---|---|\n" + "\n".join(found) + "\n")
+        out += [f"{note}\n" for note in list_notes(command)]
         if examples := list_examples(command):
             out.append("```sh\n" + "\n".join(examples) + "\n```\n")
     return "\n".join(out)

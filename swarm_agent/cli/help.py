@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import argparse
 import difflib
+import re
 import shutil
 import sys
 import textwrap
 from collections.abc import Iterator, Sequence
 from typing import Any, NoReturn
+
+from swarm_agent.cli.command_notes import NOTES
 
 GROUPS = {
     "Project": "init use deploy ps restart stop start scale stack",
@@ -141,6 +144,7 @@ class CommandParser(argparse.ArgumentParser):
         return (
             super().format_help()
             + (f"\n{_wrap_pointer(pointer)}\n" if pointer else "")
+            + "".join(map(_wrap_note, list_notes(self)))
             + self._format_examples()
         )
 
@@ -208,6 +212,16 @@ def _wrap_pointer(text: str) -> str:
     return text.replace(". ", ".\n").replace("run: ", "run:\n  ")
 
 
+def _wrap_note(text: str) -> str:
+    """Wrap a paragraph or a list item for the terminal, without Markdown's code marks."""
+    is_item = text.startswith("- ")
+    width = max(40, shutil.get_terminal_size().columns - 2)
+    lines = textwrap.fill(
+        text.replace("`", ""), width, subsequent_indent="  " * is_item, break_on_hyphens=False
+    )
+    return f"{lines}\n" if is_item else f"\n{lines}\n"
+
+
 def skip_endpoint_options(words: Sequence[str]) -> Sequence[str]:
     """Return the words after the leading options that choose the agent."""
     while words and words[0].partition("=")[0] in ENDPOINT_OPTIONS:
@@ -234,6 +248,12 @@ def _move_endpoint_options(words: list[str]) -> list[str]:
 
 def list_examples(parser: argparse.ArgumentParser) -> list[str]:
     return [f"{parser.prog} {rest}" for rest in EXAMPLES.get(parser.prog.partition(" ")[2], ())]
+
+
+def list_notes(parser: argparse.ArgumentParser) -> list[str]:
+    """Return the paragraphs and list items of a command's notes, each on one line."""
+    text = NOTES.get(parser.prog.partition(" ")[2], "")
+    return [" ".join(part.split()) for part in re.split(r"\n\n|\n(?= +- )", text) if part]
 
 
 def walk_commands(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:

@@ -13,6 +13,7 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.cli import arguments_parser, main
 from swarm_agent.cli.client import add_command
+from swarm_agent.cli.command_notes import NOTES
 from swarm_agent.cli.help import (
     EXAMPLES,
     GROUPS,
@@ -159,6 +160,13 @@ def test_misleading_name_points_to_what_it_suggests(command, pointer, capsys):
 def test_every_command_is_in_a_group():
     names = {parser.prog.split()[1] for parser in list(walk_commands(arguments_parser()))[1:]}
     assert names <= set(" ".join(GROUPS.values()).split())
+
+
+def test_each_note_is_in_the_help_of_its_command():
+    parsers = {parser.prog.partition(" ")[2]: parser for parser in walk_commands(arguments_parser())}
+    for name, notes in NOTES.items():
+        printed = " ".join(parsers[name].format_help().split())
+        assert " ".join(notes.replace("`", "").split()) in printed
 
 
 def test_examples_parse():

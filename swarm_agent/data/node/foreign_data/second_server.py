@@ -4,6 +4,10 @@ The other server then recovers as after a crash. A regular stop would write a ch
 
 A pair that has already run together is only reported, because the task's latest commits may no longer survive
 a crash.
+
+The kill must come before the other server has read the write-ahead log, which takes a second at most. Nothing
+is killed if the agent cannot react within 10 s. Both commands must show ``postgres`` with ``PGDATA`` or
+``-D``, as in the official image.
 """
 
 from __future__ import annotations

@@ -41,8 +41,8 @@ agents share one process. Each joins with a token and runs the real session over
 connection, with default heartbeats and usage reports. They start no containers, and receive network views
 without decoding their entries.
 
-All processes share the cores. A leader change ends when every agent has its tasks from the new leader; it
-takes {ratio} times as long as the join. Times have their range, and the count of workers marked down is the
+All processes share the cores. A leader change ends when every agent has its tasks from the new leader.
+Times have their range, and the count of workers marked down is the
 highest. CPU is in seconds.
 
 | phase | time, s | workers marked down | sessions opened | CPU, leader | CPU, agents | leader's PSS, MB |
@@ -274,7 +274,6 @@ def main(argv):
         machine=describe_machine(engine=False),
         grpc=grpc.__version__,
         runs=len(runs),
-        ratio=f"{statistics.median(run[CHANGE][0] / run[JOIN][0] for run in runs):.2f}",
         phases="\n".join(format_phase(name, [run[name] for run in runs]) for name in runs[0]),
         calls="\n".join(format_call(*item) for item in sorted(latencies.items())),
     )

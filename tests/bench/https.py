@@ -155,11 +155,7 @@ Linux {platform.release()}, {describe_engine()}, Debian 12's HAProxy, Traefik {T
 Both run on one host, with the same certificate and three tasks on three hosts. wrk keeps
 {CONNECTIONS} HTTP/1.1 connections busy, on the same cores. A POST has 200 bytes.
 Median of {arguments.runs} alternating rounds of {arguments.seconds} s.
-For each CPU second, the reverse proxy serves {efficiency["GET"]:.2f} times Traefik's requests with GET,
-and {efficiency["POST"]:.2f} times with POST.
-Its rates are {ratios["GET"]:.2f} and {ratios["POST"]:.2f} times Traefik's.
-A GET costs more on a route that [may repeat it](../https.md#requests-without-a-response),
-as the last row shows.
+The last row is a route that [may repeat a GET](https.md#requests-without-a-response).
 
 | method | proxy | requests per second | its CPU per request, µs | PSS after the load, MB |
 |---|---|---|---|---|

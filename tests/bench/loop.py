@@ -137,8 +137,8 @@ METHOD = """\
 `./run bench loop`, on one of {cores} cores: the leader's CPU time until convergence, with simulated nodes and no Raft.
 *Calls* are controller passes; *accounting* is the longest time to record one entry's changes.
 
-| what | nodes | services x replicas | CPU, s | tasks | ms a task | calls | median call, ms | worst call, ms | above 20 ms | accounting, ms |
-|---|---|---|---|---|---|---|---|---|---|---|
+| what | nodes | services x replicas | CPU, s | tasks | calls | median call, ms | worst call, ms | above 20 ms | accounting, ms |
+|---|---|---|---|---|---|---|---|---|---|
 """
 STATUSES = """
 Processing one task status:
@@ -156,7 +156,7 @@ def render(results: list[tuple[Case, dict[str, float]]]) -> str:
             changes.append(f"| {size} | {r['each_ms']:.3f} | {r['median_ms']:.3f} | {r['worst_ms']:.2f} |")
             continue
         rows.append(
-            f"| {case.what} | {case.nodes:,} | {size} | {r['cpu_s']:.2f} | {r['tasks']:,} | {r['cpu_s'] / r['tasks'] * 1000:.2f} "
+            f"| {case.what} | {case.nodes:,} | {size} | {r['cpu_s']:.2f} | {r['tasks']:,} "
             f"| {r['calls']:,} | {r['median_ms']:.1f} | {r['worst_ms']:.0f} | {r['above_20']} | {r['booking_ms']:.1f} |"
         )
     return METHOD.format(cores=os.cpu_count()) + "\n".join(rows) + "\n" + STATUSES + "\n".join(changes) + "\n"

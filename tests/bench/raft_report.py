@@ -24,8 +24,8 @@ uses bbolt. The shared Python client limits the unary rows, so etcd would be fas
 - **etcd Txn**: up to 64 puts in one transaction, one entry of etcd's log: its closest equivalent of the stream.
 - **CPU**: of the three members, microseconds per write; **client**: of the client; **RSS**: the leader's, after the level.
 
-| proposers | method | writes/s (range) | p50, ms | p99, ms | CPU, us | client, us | RSS, MB | rate / etcd Put | rate / etcd Txn |
-|---|---|---|---|---|---|---|---|---|---|
+| proposers | method | writes/s (range) | p50, ms | p99, ms | CPU, us | client, us | RSS, MB |
+|---|---|---|---|---|---|---|---|
 """
 
 WAYS = (
@@ -47,14 +47,12 @@ def _render(results: dict[str, Any]) -> str:
     text = METHOD.format(cores=os.cpu_count(), seconds=first["writes"] / first["per_s"], runs=first["runs"])
     rows = []
     for count in dict.fromkeys(int(key.split()[1]) for key in writes):
-        rivals = [writes[f"{name} {count}"]["per_s"] for name in ("etcd_put", "etcd_txn")]
         for name, title in WAYS:
             r = writes[f"{name} {count}"]
-            ratios = " | ".join(f"{r['per_s'] / rival:.2f}" for rival in rivals)
             rows.append(
                 f"| {count} | {title} | {r['per_s']:.0f} ({r['least_per_s']:.0f} to {r['most_per_s']:.0f}) "
                 f"| {r['p50_ms']:.1f} | {r['p99_ms']:.1f} | {r['cpu_us']:.0f} | {r['client_us']:.0f} "
-                f"| {r['rss_mb']:.0f} | {ratios} |"
+                f"| {r['rss_mb']:.0f} |"
             )
     return text + "\n".join([*rows, "", *_elections(elections), "", *_store(store)]) + "\n"
 

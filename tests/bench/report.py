@@ -61,8 +61,8 @@ def render(results: dict[str, Any]) -> str:
         lines.append(f"| {text} | {_cell(a)} | {_cell(b)} | {ratio} |")
     lines += [
         "",
-        "| 50 replicas against the engine's floor | floor, s | ours, s | ratio |",
-        "|---|---|---|---|",
+        "| 50 replicas against the engine's floor | floor, s | ours / floor |",
+        "|---|---|---|",
     ]
     for text, bottom, key in (
         ("host network", "floor_host", "replicas_50_host"),
@@ -70,12 +70,11 @@ def render(results: dict[str, Any]) -> str:
         ("overlay, floor on two bridges", "floor_two_bridges", "replicas_50_overlay"),
     ):
         a, b = ours[key], ours[bottom]
-        lines.append(f"| {text} | {_cell(b)} | {_cell(a)} | {a['median'] / b['median']:.2f} |")
-    quiet, busy = ours["worker_loss"], ours["worker_loss_after_starts"]
+        lines.append(f"| {text} | {_cell(b)} | {a['median'] / b['median']:.2f} |")
+    busy = ours["worker_loss_after_starts"]
     lines += [
         "",
         f"Just after 50 replicas were started and removed, a worker loss takes {_cell(busy)} s.",
-        f"That is {busy['median'] / quiet['median']:.2f} times the figure above, which is from a quiet swarm.",
         "",
         "| footprint | swarm-agent, without its engine | Docker Engine in swarm mode |",
         "|---|---|---|",

@@ -163,19 +163,18 @@ spread uses 5 zones and 50 racks. Rows with 10,000 tasks are the best of {runs} 
 
 The last column is swarmkit's own benchmark on a core up to four times slower, so it shows only the order of magnitude.
 
-| nodes | tasks | services | kind | decisions per CPU second | with commit | decide, s | commit, s | longest, ms | peak (before), MB | swarmkit, s |
-|---|---|---|---|---|---|---|---|---|---|---|
+| nodes | tasks | services | kind | decisions per CPU second | decide, s | commit, s | longest, ms | peak (before), MB | swarmkit, s |
+|---|---|---|---|---|---|---|---|---|---|
 """
 
 
 def render(results: list[tuple[Shape, dict[str, float]]]) -> str:
     rows = []
     for shape, r in results:
-        both = r["decide_s"] + r["commit_s"]
         peer = f"{shape.peer:g}" if shape.peer else ""
         rows.append(
             f"| {shape.nodes:,} | {shape.tasks:,} | {shape.services:,} | {shape.kind} | {r['placed'] / r['decide_s']:,.0f} "
-            f"| {r['placed'] / both:,.0f} | {r['decide_s']:.2f} | {r['commit_s']:.2f} | {r['longest_ms']:.0f} "
+            f"| {r['decide_s']:.2f} | {r['commit_s']:.2f} | {r['longest_ms']:.0f} "
             f"| {r['peak_mb']:.0f} ({r['before_mb']:.0f}) | {peer} |"
         )
     return METHOD.format(cores=os.cpu_count(), writes=MAX_WRITES, runs=RUNS) + "\n".join(rows) + "\n"

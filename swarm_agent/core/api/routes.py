@@ -2,6 +2,28 @@
 
 Each row has where the call runs, who may make it, its handler, and its description for the OpenAPI document.
 ``routing.ApiRoute`` explains the columns. ``docs/reference/routes.md`` is generated from all tables.
+
+To add an API endpoint:
+
+1. Add a row to ``ROUTES`` in ``api/routes.py`` of the core or the feature. It names who serves the route
+   (``NODE``, ``MANAGER`` or ``LEADER``), its access class, its handler and its schemas. A new module needs a
+   ``ManagerModule`` line there. ``core/api/openapi.py`` builds the OpenAPI document from these rows.
+2. For a read, add a handler in the feature's ``api``, ``core/api/docker`` or ``core/api/native``. It takes a
+   ``Reader``, or the whole ``Backend`` if only admins may call it. The response's schema is a struct beside
+   the handler. Only ``core/api/views.py`` and its siblings build Docker's JSON.
+3. For a write, add a handler ``parse_NAME`` there that returns a command. Refuse a new command until the
+   upgrade is complete, because the leader may not know it. Define it in ``core/objects/commands.py``, add it
+   to ``AnyCommand``, and map it to a function in ``COMMANDS``, which is in the feature's ``api/commands.py``
+   or in ``core/api/leader/execute.py``. Use ``write_spec`` for a versioned update and ``write_until`` to
+   retry on conflicts. Call ``set_result`` first, for repeated requests. Raise errors from
+   ``core/objects/errors.py``, or ``HttpError`` where Docker has no gRPC prefix.
+4. Add any new dependency to the narrowest protocol in ``core/api/backend.py``, to ``Daemon`` and to
+   ``tests/unit/core/api/backend_double.py``. A new member of ``Reader`` also needs a filter in
+   ``ScopedBackend``. A feature gets its own objects from ``backend.manager.parts`` instead, or through a
+   filter like those in ``diagnostics/api/scoped_parts.py`` if other roles than admin may read them.
+5. Test it in ``tests/unit/core/api`` or with its feature, and list a leader's POST route in
+   ``test_dry_run.py``. Give an extension a ``swarmctl`` command, whose requests go into ``shared/client`` if
+   a module needs them too, and regenerate the reference.
 """
 
 from __future__ import annotations

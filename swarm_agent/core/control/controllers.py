@@ -2,6 +2,17 @@
 
 Each controller knows which changes concern it (``control.controller``); the queue knows what is due (``control.work_queue``). Pure: ``loop`` feeds in
 changes and time, and proposes the writes.
+
+To add a controller:
+
+1. Write a function of a ``Transaction`` and an id in ``core/control/orchestrator`` or in a feature. If it
+   loops over many slots or rows, make it a generator that yields after each, so that a pass can stop there.
+   Set timers with ``wake``. Keep all state in the store.
+2. Add a ``KeyKind``, and a ``Controller`` to ``CONTROLLERS`` or, in a feature, to ``wiring/control.py``. Use
+   ``PerServiceController`` for service keys, so that an error quarantines only that service.
+3. Write a new field of a record only once the upgrade is complete.
+4. Add a trace to ``tests/scenarios/control`` and rows to ``tests/unit/core/control/test_interests.py``. If it
+   stops or moves tasks, extend ``tests/lib/invariants.py``.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 Owns the namespaces ``ov-<network>`` and ``ov-node`` with their contents, and ``swarm0`` in the host. Reads the current state first and changes only
 what differs, so a repeated call changes nothing; adopting the network after a restart and repairing it are the same call. Plans come from ``plan``,
 the text of rules from ``rules``. Runs in the worker thread; nothing here may be called from the event loop.
+
+Each namespace needs ``ip_forward``, or DNAT on a bridge fails for every connection. An overlay's bridge calls
+iptables, so that the rules of virtual IPs see its frames; ``ov-node`` is routed, and must not inherit that
+setting. ``rp_filter`` is off, because a client's packets enter ``ov-node`` by the tunnel while their way back
+is the host. Redirects would make tasks bypass the gateway.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Root on a worker uses all that its agent has received, and reaches only the backups of its own volume."""
+"""Backups of managers and a worker in S3: by a default target, and with a worker whose root is curious."""
 
 import json
 import os
@@ -8,9 +8,13 @@ import sys
 
 import pytest
 
+from devtools.hosts.images import stores, vendors
 from tests.cluster import backup_programs
 from tests.cluster.network.lab import until
+from tests.cluster.stores.store_site import CLIENTS as CLIENTS_IMAGE
+from tests.cluster.stores.store_site import StoreSite
 from tests.cluster.swarm_lab import ROOT, SHELL, swarm_lab
+from tests.cluster.test_postgres_layouts import DATA, IMAGES, build_image
 from tests.lib.ansible_modules import run_module
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
@@ -20,6 +24,36 @@ LOGIN = "\n".join(map("=".join, backup_programs.S3_LOGIN.items()))
 SECRETS = {"volumes": "for-volumes", "state": "only-for-managers", "login": LOGIN}
 # The dump lasts while the file "hold" exists, and is larger than one of restic's packs.
 DUMP = "sh -c 'touch /data/began; while test -e /data/hold; do sleep 1; done; cat /data/rows'"
+
+# By service: its host, and its options as a role would state them. Only PostgreSQL names its volume.
+ROLES = {
+    "postgres": (
+        WORKER,
+        {
+            "env": {"POSTGRES_PASSWORD": "example"},
+            "mounts": [{"type": "volume", "source": "shop_postgres", "target": DATA}],
+        },
+    ),
+    "redis": (2, {}),
+    "prometheus": (
+        3,
+        {
+            "args": [
+                "--config.file=/etc/prometheus/prometheus.yml",
+                "--storage.tsdb.path=/prometheus",
+                "--web.enable-remote-write-receiver",
+            ]
+        },
+    ),
+}
+# By service: its client, a request that returns 7 once it is ready, and those that store, read and delete 7.
+REQUESTS = {
+    "postgres": (
+        ("psql", "-Upostgres", "-Atc"),
+        *("select 7", "create table orders as select 7 n", "select n from orders", "delete from orders"),
+    ),
+    "redis": (("sh", "-c", "redis-cli $0"), "echo 7", "set order 7", "get order", "del order"),
+}
 
 
 class Site:
@@ -34,6 +68,22 @@ class Site:
         self.lab[1].swarm("service", "create", "--detach", f"--name={name}", *words)
         self.lab.running(1, name, 1, 180)
 
+    def declare_target(self, capsys, **more):
+        target = {"secret": "volumes", "env_secret": "login", "state_secret": "state", "schedule": "@yearly"}
+        targets = {"offsite": target | {"repository": self.location, **more}}
+        result = run_module(capsys, self.lab[1].socket, "swarm_settings", backup_targets=targets)
+        assert not result.get("failed"), result
+
+    def query(self, name, request):
+        host, (client, probe, *_) = self.lab[ROLES[name][0]], REQUESTS[name]
+
+        def run(text):
+            found = self.lab.containers(f"shop_{name}").get(ROLES[name][0])
+            return found and host.docker("exec", found[0], *client, text, check=False).strip()
+
+        until(lambda: run(probe) == "7", name, 180)
+        return run(request)
+
     def run_in_blog(self, script):
         (container,) = self.lab[WORKER].docker("ps", "-q", "--filter=name=blog").split()
         return self.lab[WORKER].docker("exec", container, "sh", "-c", script)
@@ -46,8 +96,9 @@ class Site:
         return set(self.lab._router.run(*argv, env=environment).split())
 
 
-@pytest.fixture
-def site(tmp_path_factory, tmp_path, capsys):
+@pytest.fixture(scope="module")
+def shared_site(tmp_path_factory):
+    tmp_path = tmp_path_factory.mktemp("storage")
     with (
         swarm_lab(tmp_path_factory.mktemp("relay"), (*MANAGERS, WORKER), engines={}, volumes=True) as lab,
         backup_programs.serve_s3(tmp_path / "s3", "10.92.0.254", lab._router.enter) as location,
@@ -61,14 +112,71 @@ def site(tmp_path_factory, tmp_path, capsys):
             lab[number].swarm("swarm", "join", "--token", token.strip(), first.address)
         for name, text in SECRETS.items():
             first.swarm("secret", "create", name, "-", input=text)
-        target = {"secret": "volumes", "env_secret": "login", "state_secret": "state", "schedule": "@yearly"}
-        run_module(
-            capsys,
-            first.socket,
-            "swarm_settings",
-            backup_targets={"offsite": target | {"repository": location}},
-        )
         yield Site(lab, location)
+
+
+@pytest.fixture
+def site(shared_site, capsys):
+    shared_site.declare_target(capsys)
+    yield shared_site
+    if ids := shared_site.lab[1].swarm("service", "ls", "-q").split():
+        shared_site.lab[1].swarm("service", "rm", *ids)
+
+
+def create_roles(lab, capsys):
+    images = {image.name.removesuffix(":latest"): image for image in (*vendors.build(), *stores.build())}
+    images["postgres"] = build_image(*IMAGES["flat"])
+    lab[ROLES["prometheus"][0]].load_image(f"{CLIENTS_IMAGE}:latest", images["clients"])
+    for name, (host, options) in ROLES.items():
+        lab[host].load_image(f"images.test/{name}:latest", images[name])
+        result = run_module(
+            capsys,
+            lab[1].socket,
+            "swarm_service",
+            name=f"shop_{name}",
+            image=f"images.test/{name}",
+            resolve_image="never",
+            placement={"constraints": [f"node.id=={lab.node_id(host)}"]},
+            **options,
+        )
+        assert not result.get("failed"), result
+
+
+@pytest.mark.timeout(900)
+def test_default_target_gives_roles_restorable_backups(site, capsys, tmp_path):
+    lab, shop = site.lab, StoreSite(site.lab, tmp_path)
+    create_roles(lab, capsys)
+    for name, (_, _, store, _, _) in REQUESTS.items():
+        site.query(name, store)
+    with shop.writing("prometheus", "prometheus"):
+        pass
+
+    def observe():
+        specs = {one["ID"]: one["Spec"] for one in lab[1].get("/services")}
+        return specs, [lab.containers(f"shop_{name}") for name in ROLES]
+
+    def list_backed_up():
+        volumes = lab[1].get("/swarm-agent/volumes")
+        done = [one["Name"] for one in volumes if one["LastBackup"] and not one["Operation"]]
+        return len(done) == len(ROLES) and done
+
+    before = observe()
+    site.declare_target(capsys, default=True, verify="off")
+    names = until(list_backed_up, "the first backups", 400)
+    assert observe() == before
+    assert all(map(site.list_backups, names))
+    assert "dump" in lab[1].ctl("volume", "files", "shop_postgres").split()
+    assert "has no backup" not in lab[1].run_ctl("doctor").stdout
+
+    for name, (*_, read, delete) in REQUESTS.items():
+        site.query(name, delete)
+        assert site.query(name, read) == ""
+    samples = shop.read("prometheus", "prometheus")  # it then writes more, which the restore has to undo
+    assert samples >= {0, 1, 2}
+    result = run_module(capsys, lab[1].socket, "swarm_volume_restore", replace=True)
+    assert sorted(result.get("volumes", ())) == sorted(names), result
+    assert {name: site.query(name, one[3]) for name, one in REQUESTS.items()} == dict.fromkeys(REQUESTS, "7")
+    assert shop.read("prometheus", "prometheus") == samples
 
 
 def test_worker_reaches_only_its_own_backups_and_outlasts_the_leader(site):

@@ -1,4 +1,4 @@
-"""``swarmctl volume backup``, ``backups``, ``verify``, ``rekey`` and ``restore``."""
+"""``swarmctl volume backup``, ``backups``, ``verify``, ``rekey``, ``restore`` and ``default-target``."""
 
 from __future__ import annotations
 
@@ -26,6 +26,25 @@ _LOAD_NOTES = {"loaded": "loaded", "failed": "load-failed", "skipped": "load-ski
 
 def _build_target(arguments: argparse.Namespace) -> str:
     return f"/swarm-agent/volumes/{quote(arguments.volume, safe='')}"
+
+
+def choose_default(path: str, arguments: argparse.Namespace) -> None:
+    """Print the default backup target, after changing it if requested. Raises Failed."""
+    from swarm_agent.core.objects.labels import volume_options  # noqa: PLC0415 - slow to import
+
+    swarm = call(path, "GET", "/swarm")
+    labels = swarm["Spec"].get("Labels") or {}
+    present, targets = volume_options.find_default_target(labels), volume_options.list_targets(labels)
+    if arguments.target is not None and arguments.target not in targets:
+        raise Failed(volume_options.describe_unknown_target(plain(arguments.target), targets))
+    wanted = "" if arguments.unset else arguments.target or present
+    if wanted != present:
+        label = f"{volume_options.TARGET_PREFIX}{{}}.{volume_options.DEFAULT}"
+        labels.pop(label.format(present), None)
+        labels |= {label.format(wanted): "true"} if wanted else {}
+        spec = swarm["Spec"] | {"Labels": labels}
+        call(path, "POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
+    print(f"the default backup target is {wanted}" if wanted else "there is no default backup target")
 
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
@@ -278,6 +297,12 @@ def register(verbs: Any) -> None:
     )
     replacement.add_consent(verb)
     add_repository_arguments(verb)
+    verb = add_command(
+        verbs, "default-target", "show or choose the backup target that covers all services", choose_default
+    )
+    choice = verb.add_mutually_exclusive_group()
+    choice.add_argument("target", nargs="?", metavar="TARGET", help="name of a declared backup target")
+    choice.add_argument("--unset", action="store_true", help="back up only the services that name a target")
 
 
 def add_repository_arguments(verb: argparse.ArgumentParser) -> None:

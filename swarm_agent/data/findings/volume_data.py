@@ -33,7 +33,8 @@ _NO_VOLUME = "its volume labels have no effect unless its image has a volume, be
 def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:
     for code, text in lookups.list_problems(volume):
         yield finding(code, volume.hostname, f"volume {volume.id}", text, service=service, name=volume.id)
-    for place in outside_data.list_places(view, volume) if data_map.is_pinned(view, volume) else ():
+    is_copied = volume.outside and (data_map.is_pinned(view, volume) or managed.find_backup(view, volume.id))
+    for place in outside_data.list_places(view, volume) if is_copied else ():
         yield finding(
             "VOLUME_DATA_OUTSIDE",
             volume.hostname,

@@ -14,6 +14,7 @@ from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.rpc.messages import Assignment, VolumeKeeping
 from swarm_agent.core.store import Store, slot_index_key
+from swarm_agent.data.backups.control.default_target import may_cover
 from swarm_agent.data.map import data_map, managed
 
 
@@ -38,7 +39,7 @@ def _awaits_record(store: Store, service: Service, task: Task) -> bool:
         return True
     claims = store.volume_claims.by("service", service.spec.name)
     has_left = any(kept_volumes.has_kept_name(claim.service, claim.volume) for claim in claims)
-    return has_left or options(service.spec.labels).volume is not None
+    return has_left or options(service.spec.labels).volume is not None or may_cover(store, service)
 
 
 def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:

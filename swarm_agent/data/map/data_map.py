@@ -377,7 +377,8 @@ def list_compose_nodes(view: View, service: Service, slot: int) -> list[Node]:
 
 def is_pinned(view: View, volume: ManagedVolume) -> bool:
     """Whether tasks run only on the owner. A volume that was merely moved by hand follows its claim."""
-    return volume.replicated or volume.operation is not None or find_policy(view, volume.id) is not None
+    is_in_operation = volume.operation is not None and operation_traits.pins_volume(volume.operation)
+    return volume.replicated or is_in_operation or find_policy(view, volume.id) is not None
 
 
 def is_unplaced(view: View, volume: ManagedVolume) -> bool:

@@ -23,7 +23,7 @@ from swarm_agent.core.objects.volumes import (
 )
 from swarm_agent.core.store import View
 from swarm_agent.core.store.tables import remember
-from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.control import backups, default_target
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, groups, operation_traits, sharing
 from swarm_agent.data.map.groups import VolumeUser
@@ -309,10 +309,22 @@ def find_backup(view: View, name: str) -> BackupPolicy | None:
 
 
 def find_backup_writer(view: View, name: str) -> tuple[VolumeUser, BackupPolicy] | None:
-    """The writer whose labels back up the volume, with their settings; None while its writers are split."""
+    """Return the writer that decides a volume's backups, and their settings; None if it gets no backups.
+
+    This is the only place that combines the writers' labels with the default target.
+    """
     writers = data_map.list_writers(view, name)
     found = _choose_backup_writer(view, name, writers)
-    return None if found is None or data_map.is_split(view, name, writers) else found
+    if found is None or data_map.is_split(view, name, writers):
+        return None
+    return None if default_target.find_obstacle(view, name, writers, found) else found
+
+
+def find_default_obstacle(view: View, name: str) -> str:
+    """Return why the default target cannot back up a volume that it should cover; otherwise ""."""
+    writers = data_map.list_writers(view, name)
+    found = _choose_backup_writer(view, name, writers)
+    return default_target.find_obstacle(view, name, writers, found) if found else ""
 
 
 def find_backup_settings(view: View, name: str) -> BackupPolicy | None:
@@ -324,13 +336,17 @@ def find_backup_settings(view: View, name: str) -> BackupPolicy | None:
 def _choose_backup_writer(
     view: View, name: str, writers: list[VolumeUser]
 ) -> tuple[VolumeUser, BackupPolicy] | None:
-    """The most careful method wins."""
-    first = {user.service.id: user for user in reversed(writers)}.values()
+    """Labels that name a target or a repository come before the default. The most careful method wins."""
+    first = list({user.service.id: user for user in reversed(writers)}.values())
     found = [
         (user, backup)
         for user in first
         if (backup := backups.resolve_volume_policy(view, user.service, name, user.mounts[name]))
     ]
+    if named := [one for one in found if backups.names_storage(one[0].service.spec.labels)]:
+        found = named
+    elif backups.has_default(view):
+        found += default_target.list_covered(view, name, first)
     if len(found) <= 1:
         return next(iter(found), None)
     return min(

@@ -28,6 +28,13 @@ def recovers(operation: VolumeOperation) -> bool:
     return operation.kind in ("failover", "restore")
 
 
+def pins_volume(operation: VolumeOperation) -> bool:
+    """Return whether tasks run only on the owner meanwhile. A backup without a stop changes no placement."""
+    if operation.kind == "backup":
+        return operation.backup is None or operation.backup.consistency == "stop"
+    return operation.kind != "rekey"
+
+
 def deletes_volume(operation: VolumeOperation) -> bool:
     return operation.kind == "remove"
 

@@ -16,11 +16,12 @@ from swarm_agent.core.objects.labels import volume_options
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.path_records import HostPath
+from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Service, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory, uses_volumes
 from swarm_agent.core.store import Change, Store
-from swarm_agent.data.backups.control import replacements
+from swarm_agent.data.backups.control import backups, replacements
 from swarm_agent.data.engine import lockstep, operations
 from swarm_agent.data.engine.copies import keep_copy, protect_copies
 from swarm_agent.data.engine.holds import WRITE_GROUP, replace_tasks
@@ -38,16 +39,27 @@ _KEPT_SUFFIX = re.compile(r"\.kept-[a-z0-9]{8}(-pool)?")
 
 class ManagedVolumeController(Controller):
     kind = KeyKind.MANAGED_VOLUME
-    watches = (Cluster, HostPath, ManagedVolume, Node, Secret, Service, VolumeClaim)
+    watches = (Cluster, HostPath, ManagedVolume, Node, Secret, Service, StackPolicy, VolumeClaim)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
-        self._labelled = {service.id for service in store.services.all() if _is_labelled(service)}
+        self._has_default = backups.has_default(store)
+        self._with_policy = self._list_with_policy()
         self._woken_at = -1  # the store's index when a service last woke all volumes
+
+    def _list_with_policy(self) -> set[str]:
+        return {service.id for service in self.store.services.all() if self._may_have_policy(service)}
+
+    def _may_have_policy(self, service: Service) -> bool:
+        """Return whether labels or the default backup target may concern the service's volumes."""
+        if self._has_default and uses_volumes(service, service.spec.task_template):
+            return True
+        prefixes = (volume_options.PREFIX, volume_options.GROUP_LABEL)
+        return any(label.startswith(prefixes) for label in service.spec.labels)
 
     def everything(self) -> list[Key]:
         names = {volume.id for volume in self.store.volumes.all()}
-        for service in filter(None, map(self.store.services.get, self._labelled)):
+        for service in filter(None, map(self.store.services.get, self._with_policy)):
             names.update(name for user in data_map.list_slots(self.store, service) for name in user.written)
         if groups.is_in_use(self.store):  # a volume whose writers have no labels gets its group's policy
             tied = (data_map.list_group(self.store, name, "writers") for name in sorted(names))
@@ -61,31 +73,42 @@ class ManagedVolumeController(Controller):
 
     @property
     def heeds_tasks(self) -> bool:
-        return bool(self._labelled or len(self.store.volumes))
+        return bool(self._with_policy or len(self.store.volumes))
 
     def interests(self, change: Change) -> Iterator[Wanted]:
         old, new, row = change.old, change.new, change.row
         if isinstance(row, ManagedVolume):
             yield from self._wake_for_volume(row.id, old, new)
         elif isinstance(row, Service):
-            self._labelled.discard(row.id)
-            if new is not None and _is_labelled(new):
-                self._labelled.add(row.id)
+            was_known = row.id in self._with_policy
+            self._with_policy.discard(row.id)
+            if new is not None and self._may_have_policy(new):
+                self._with_policy.add(row.id)
             mounts = any(uses_volumes(one, one.spec.task_template) for one in (old, new) if one)
-            if mounts and (old is None or new is None or old.spec != new.spec):
+            has_joined = (
+                row.id in self._with_policy and not was_known
+            )  # as with the first volume of its image
+            if mounts and (old is None or new is None or old.spec != new.spec or has_joined):
                 yield from self._wake_for_service(new)
         elif isinstance(row, VolumeClaim):
             if self.heeds_tasks:
                 yield Key(self.kind, row.volume)
+        elif isinstance(row, Cluster) and self._has_default != backups.has_default(self.store):
+            self._has_default = not self._has_default
+            self._with_policy = self._list_with_policy()
+            yield from self.everything()
+            yield RESCHEDULE  # a task may have waited for a lookup that had yet to begin
         elif self._concerns_all(change):
             yield from self.everything()
 
     def _concerns_all(self, change: Change) -> bool:
         old, new, row = change.old, change.new, change.row
         if isinstance(row, Cluster | Secret):  # a backup target or a password may have changed
-            return bool(self._labelled) and old is not None and new is not None
+            return bool(self._with_policy) and old is not None and new is not None
+        if isinstance(row, StackPolicy):  # it decides whether the default target covers its stack
+            return self._has_default
         if isinstance(row, HostPath):  # it limits the nodes for a volume
-            return bool(self._labelled)
+            return bool(self._with_policy)
         return self.heeds_tasks and (old is None or new is None or not same_for_tasks(old, new))
 
     def _wake_for_volume(
@@ -106,7 +129,7 @@ class ManagedVolumeController(Controller):
             # a task may no longer be waiting for its volume to move
             owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
             yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
-        elif service is not None and service.id in self._labelled:
+        elif service is not None and service.id in self._with_policy:
             slots = data_map.list_slots(self.store, service)
             yield from (Key(self.kind, name) for user in slots for name in user.written)
 
@@ -114,7 +137,9 @@ class ManagedVolumeController(Controller):
         task = change.row
         names = get_mounts(self.store, task) if shifted(change) else ()
         return [
-            Key(self.kind, n) for n in names if task.service_id in self._labelled or self.store.volumes.get(n)
+            Key(self.kind, n)
+            for n in names
+            if task.service_id in self._with_policy or self.store.volumes.get(n)
         ]
 
     def reconcile(self, tx: Transaction, key: Key) -> None:
@@ -136,13 +161,8 @@ class ManagedVolumeController(Controller):
             return
         if volume is not None and writers:
             VolumePolicyPass(tx, key.id, policy or volume_options.VolumePolicy()).run()
-        elif policy is not None:
-            VolumePolicyPass(tx, key.id, policy).create()
-
-
-def _is_labelled(service: Service) -> bool:
-    prefixes = (volume_options.PREFIX, volume_options.GROUP_LABEL)
-    return any(label.startswith(prefixes) for label in service.spec.labels)
+        elif policy is not None or (self._has_default and managed.find_backup(tx.view, key.id)):
+            VolumePolicyPass(tx, key.id, policy or volume_options.VolumePolicy()).create()
 
 
 def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:

@@ -86,7 +86,8 @@ def use_copy(
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
     # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
     has_replicas = len({c.service for c in selected}) < len(selected)
-    is_one = sharing.allows_several(data_map.list_writers(store, selected[0].volume))
+    name = selected[0].volume
+    is_one = sharing.allows_several(data_map.list_writers(store, name)) or managed.find_backup(store, name)
     if not is_one and (len(places) > 1 or (has_replicas and not is_lost)):
         users = ", ".join(f"{c.service}.{c.slot} on {c.current.hostname}" for c in selected[:10])
         raise InvalidSpec(

@@ -18,7 +18,7 @@ from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.volumes import find_details, is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.failover import left_directories
-from swarm_agent.data.map import claims, data_map, other_copies
+from swarm_agent.data.map import claims, data_map, managed, other_copies
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.host_paths import replace_filter
 
@@ -30,6 +30,10 @@ def format_choices(
 ) -> str:
     """Return the remedies that lose nothing, the command that gives up the data, and how to stop waiting."""
     node, used = usage.rows.get(claim.current.node_id), data_map.list_claimed(view, claim.volume)
+    volume = view.volumes.get(claim.volume)
+    is_backed_up = volume and volume.last_backup and managed.find_backup(view, volume.id)
+    if volume and is_backed_up and used == {volume.owner} and managed.is_lost(view, volume):
+        return advice.format_recovery(view, volume)
     own = view.volume_claims.by("slot", (claim.service, claim.slot))
     siblings = [one for one in own if one.volume != claim.volume and slot_volumes.is_declared(view, one)]
     siblings.sort(key=lambda one: one.volume)

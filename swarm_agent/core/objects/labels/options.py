@@ -177,8 +177,11 @@ class Options(NamedTuple):
 
 def check_swarm_labels(labels: Mapping[str, str]) -> None:
     """``labels``: the swarm's. Raises InvalidSpec for one with our prefix that has no meaning."""
-    for name, settings in volume_options.list_targets(labels).items():
+    targets = volume_options.list_targets(labels)
+    for name, settings in targets.items():
         _check_backup_target(name, settings)
+    if (names := sorted(name for name in targets if volume_options.DEFAULT in targets[name]))[1:]:
+        raise InvalidSpec(f"only one backup target can be the default: choose {' or '.join(names)}", "Labels")
     for label, value in labels.items():
         if label.startswith(volume_options.TARGET_PREFIX):
             continue
@@ -192,7 +195,9 @@ def check_swarm_labels(labels: Mapping[str, str]) -> None:
 
 def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
     known = volume_options.TARGET_SETTINGS
-    scheduled = ("schedule",) if volume_options.STATE_SECRET in settings else ()
+    scheduled = (
+        ("schedule",) if settings.keys() & {volume_options.STATE_SECRET, volume_options.DEFAULT} else ()
+    )
     for setting in ("repository", "secret", *scheduled, *settings):
         try:
             volume_options.parse_target_name(name)
@@ -200,7 +205,10 @@ def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
                 raise ValueError(f"no such setting; the settings are {', '.join(known)}")
             if setting not in settings:
                 raise ValueError("is required")
-            OPTIONS[f"volume.backup.{setting.removeprefix('state-')}"].value.parse(settings[setting])
+            if setting != volume_options.DEFAULT:
+                OPTIONS[f"volume.backup.{setting.removeprefix('state-')}"].value.parse(settings[setting])
+            elif settings[setting] != "true":
+                raise ValueError("must be true, or be left out")
         except ValueError as err:
             path = f"Labels['{volume_options.TARGET_PREFIX}{name}.{setting}']"
             raise InvalidSpec(f"backup target {name}: {setting}: {err}", path) from err

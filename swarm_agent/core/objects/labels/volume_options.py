@@ -21,6 +21,7 @@ GROUP_LABEL = "swarm-agent.standby-group"
 NO_STANDBY = "swarm-agent.no-standby"
 TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
 STATE_SECRET = "state-secret"  # noqa: S105 - a target with this setting also takes the swarm's state
+DEFAULT = "default"  # the target with this setting covers the services that name none
 STATE_REPOSITORY = "_swarm"  # no volume can have this name
 TARGET_SETTINGS = (
     "repository",
@@ -32,6 +33,7 @@ TARGET_SETTINGS = (
     "timeout",
     "verify",
     STATE_SECRET,
+    DEFAULT,
 )
 MAX_STANDBYS = 4
 GROUP_INTERVAL = 15 * SECOND
@@ -134,6 +136,11 @@ def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, 
     return targets
 
 
+def find_default_target(swarm_labels: Mapping[str, str] | None) -> str:
+    """Return the name of the default backup target; "" if there is none."""
+    return next((name for name, settings in list_targets(swarm_labels).items() if DEFAULT in settings), "")
+
+
 def describe_unknown_target(name: str, targets: Mapping[str, object]) -> str:
     known = ", ".join(sorted(targets)) or "none"
     return (
@@ -188,8 +195,8 @@ def build_policy(given: dict[str, Any], backup: dict[str, Any]) -> VolumePolicy:
             "failover",
             "must be auto if you set max-loss or grace-period, unless the stack has x-swarm-standbys",
         )
-    if not backup or "target" in backup:  # ``data.backups.control.backups`` adds the target's settings
-        return policy
+    if "target" in backup or backup.keys().isdisjoint(("repository", "secret")):
+        return policy  # ``data.backups.control.backups`` adds the settings of its target, or of the default
     return policy._replace(backup=_build_backup(backup, policy))
 
 

@@ -11,31 +11,35 @@ from msgspec.structs import replace
 from swarm_agent.core.control.extensions import RetentionRule
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.backup_choice import ORIGINAL, BackupOwner
-from swarm_agent.core.objects.errors import Conflict, InvalidSpec
+from swarm_agent.core.objects.errors import Conflict, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.kept_volumes import complete_spec, is_kept
 from swarm_agent.core.objects.labels.backup_scope import (
     EVERYTHING,
     PER_VOLUME,
+    READ_PATHS,
     is_path_volume,
     name_path_volume,
 )
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.shell_pipes import has_unchecked_pipe
 from swarm_agent.core.objects.labels.volume_options import (
+    DEFAULT,
     PREFIX,
     STATE_REPOSITORY,
     STATE_SECRET,
     TARGET_LABEL,
     BackupPolicy,
     describe_unknown_target,
+    find_default_target,
     list_targets,
 )
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.core.objects.spec.project_files import list_writable_archives
-from swarm_agent.core.objects.spec.specs import ClusterSpec, ContainerSpec, Mount
+from swarm_agent.core.objects.spec.specs import ClusterSpec, ContainerSpec, Mount, ServiceSpec
 from swarm_agent.core.objects.stored.records import Config, Content, Secret, Service
 from swarm_agent.core.objects.stored.volume_records import (
     BackupHealth,
@@ -48,6 +52,7 @@ from swarm_agent.core.objects.timetable import Timetable
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.objects.volumes import classify_mount, list_mounts
 from swarm_agent.core.store import View
+from swarm_agent.core.store.policies import find_policy
 from swarm_agent.data.backups.methods import methods
 from swarm_agent.data.backups.methods.methods import BackupMethod
 
@@ -56,6 +61,34 @@ REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
 _METHOD = ("consistency", "database", "command", "restore-command")
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
+
+
+def has_labels(labels: Mapping[str, str]) -> bool:
+    """Return whether a service's labels ask for backups. Those for single volumes or paths do not suffice."""
+    return any(one.startswith(f"{PREFIX}backup.") and one not in (PER_VOLUME, READ_PATHS) for one in labels)
+
+
+def names_storage(labels: Mapping[str, str]) -> bool:
+    """Return whether a service's labels name a target or a repository, so that the default does not apply."""
+    return TARGET_LABEL in labels or f"{PREFIX}backup.repository" in labels
+
+
+def is_cache(spec: ServiceSpec) -> bool:
+    """Return whether a service's tasks may start without their data."""
+    return spec.labels.get("swarm-agent.volume-affinity", "require") != "require"
+
+
+def has_default(view: View) -> bool:
+    return view.cluster is not None and bool(find_default_target(view.cluster.spec.labels))
+
+
+def find_default(view: View, service: Service, swarm_labels: Mapping[str, str] | None = None) -> str:
+    """Return the name of the default target; "" if there is none, or the stack's policy does not list it."""
+    if swarm_labels is None and view.cluster is not None:
+        swarm_labels = view.cluster.spec.labels
+    name = find_default_target(swarm_labels)
+    policy = find_policy(view, service.spec.labels) if name else None
+    return name if policy is None or name in policy.spec.backup_targets else ""
 
 
 def build_policy(
@@ -70,16 +103,23 @@ def build_policy(
     ``settings``: those of one volume, which override the labels.
     """
     own = labels = _override(service.spec.labels, settings) if settings else service.spec.labels
-    if name := own.get(TARGET_LABEL):
+    name = own.get(TARGET_LABEL)
+    if has_labels(own) and not names_storage(own) and not (name := find_default(view, service, swarm_labels)):
+        raise InvalidSpec(
+            f"label {TARGET_LABEL} or a repository is required for backups, because no default target "
+            "applies to the service",
+            "Labels",
+        )
+    if name:
         if swarm_labels is None and view.cluster is not None:
             swarm_labels = view.cluster.spec.labels
         targets = list_targets(swarm_labels)
         if name not in targets:
             error = InvalidSpec(describe_unknown_target(name, targets), "Labels")
             raise error.with_conflicts(Conflict("missing", "backup target", name))
-        targets[name].pop(STATE_SECRET, None)
-        labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
-        del labels[TARGET_LABEL]
+        given = ((key, value) for key, value in targets[name].items() if key not in (STATE_SECRET, DEFAULT))
+        labels = {f"{PREFIX}backup.{key}": value for key, value in given} | dict(own)
+        labels.pop(TARGET_LABEL, None)
     policy = options(labels).volume if f"{PREFIX}backup.secret" in labels else None
     if policy is None or policy.backup is None:
         return None
@@ -154,24 +194,32 @@ def is_opted_out(service: Service, entries: tuple[str, ...], name: str, mount: M
 
 def is_covered(service: Service, name: str, mount: Mount) -> bool:
     """Whether a service's backup labels apply to a volume that it writes."""
-    labels = service.spec.labels
-    if not (TARGET_LABEL in labels or f"{PREFIX}backup.secret" in labels) or is_excluded(
-        service, name, mount
-    ):
+    return has_labels(service.spec.labels) and _is_included(service, name, mount)
+
+
+def _is_included(service: Service, name: str, mount: Mount) -> bool:
+    if is_excluded(service, name, mount):
         return False
     if is_path_volume(name):
         return True
+    labels = service.spec.labels
     selection = [one.strip() for one in labels.get(f"{PREFIX}backup.volumes", "").split(",") if one.strip()]
     is_chosen = is_selected(service, tuple(selection), name, mount) or find_settings(service, name, mount)
     return bool(is_chosen) and not classify_mount(mount).digest
 
 
-def resolve_volume_policy(view: View, service: Service, name: str, mount: Mount) -> BackupPolicy | None:
-    """Return how a service's labels back up a volume that it writes; None if they do not."""
-    if not is_covered(service, name, mount):
+def resolve_volume_policy(
+    view: View, service: Service, name: str, mount: Mount, target: str = ""
+) -> BackupPolicy | None:
+    """Return how a service's labels back up a volume that it writes; None if they do not.
+
+    ``target``: the one to assume for a service without backup labels.
+    """
+    if not (target or has_labels(service.spec.labels)) or not _is_included(service, name, mount):
         return None
+    settings = {"target": target} if target else find_settings(service, name, mount)
     try:
-        policy = build_policy(view, service, settings=find_settings(service, name, mount))
+        policy = build_policy(view, service, settings=settings)
     except InvalidSpec:
         return None
     is_automatic = policy is not None and policy.consistency == "auto" and not policy.database
@@ -230,14 +278,27 @@ def check_swarm(view: View, spec: ClusterSpec) -> None:
 
 
 def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
-    """Raise UserError unless the swarm's new labels can serve every service that names a target."""
+    """Raise UserError unless the swarm's new labels can serve every service whose labels need a target."""
     targets = list_targets(swarm_labels)
     if targets == list_targets(view.cluster.spec.labels if view.cluster else None):
         return
+    level = view.cluster.feature_level if view.cluster else features.CURRENT
+    if find_default_target(swarm_labels) and not features.is_upgraded(level):
+        raise Unimplemented(
+            f"a default backup target needs feature level {features.CURRENT}, and this swarm is at level "
+            f"{level}: {features.ADVICE}"
+        )
     for settings in targets.values():
         Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
     for service in view.services.all():
-        if name := service.spec.labels.get(TARGET_LABEL):
+        name, labels = service.spec.labels.get(TARGET_LABEL), service.spec.labels
+        former = find_default(view, service) if has_labels(labels) and not names_storage(labels) else ""
+        if former and not (name := find_default(view, service, swarm_labels)):
+            raise InvalidSpec(
+                f"the backup labels of service {service.spec.name} need the default target: first give it "
+                f"the label {TARGET_LABEL}={former}, or remove them"
+            )
+        if name:
             try:
                 backup = build_policy(view, service, swarm_labels)
                 missing = _find_missing_secret(view, backup) if backup else ""

@@ -17,14 +17,15 @@ from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import classify_mount, is_shared, is_within, list_binds, list_mounts
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.control import backups, default_target
 from swarm_agent.data.backups.methods import methods
 from swarm_agent.data.map import data_map, managed, sharing
 
 _HOMES = "/home"  # the only system path that has users' data
 _ADD_LINE = "add x-swarm-backup: TARGET to the Compose file, or the label swarm-agent.volume.backup.target"
 _ADD_PATH = (
-    "list the directory under host_paths in x-swarm-backup, use a named volume, or set it to false there"
+    "list the directory under host_paths in x-swarm-backup, use a named volume, or set it to false there. "
+    f"Without a Compose file, set the labels {host_paths.BACKUP} and {PREFIX}backup.target"
 )
 _ADD_READ_PATH = (
     "a restore on another host needs it. List the directory under host_paths in x-swarm-backup, or declare "
@@ -198,7 +199,11 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
         return store._replace(method=backup.consistency)
     writers = data_map.list_writers(view, name)
     users = ((service, mount), *((user.service, user.mounts[name]) for user in writers))
-    if any(backups.is_excluded(one, name, own) for one, own in users):
+    obstacle = managed.find_default_obstacle(view, name)
+    if not obstacle and any(backups.is_excluded(one, name, own) for one, own in users):
+        return store._replace(is_excluded=True)
+    is_cache = not store.is_read_only and not any(slot_volumes.waits_for_data(*user) for user in users)
+    if is_cache and backups.has_default(view):
         return store._replace(is_excluded=True)
     if is_remote or classify_mount(mount).digest:
         return store._replace(
@@ -217,15 +222,17 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
                 " to give each replica a new, empty volume"
             )
         return store._replace(problem=f"{split}: {remedy}")
-    return store._replace(problem=_explain_labels(view, service))
+    return store._replace(problem=obstacle or _explain_labels(view, service))
 
 
 def _explain_labels(view: View, service: Service) -> str:
     if backups.resolve_policy(view, service) is not None:
         return "backup.volumes does not list it"
-    if service.spec.labels.get("swarm-agent.volume-affinity", "require") != "require":
+    if backups.is_cache(service.spec):
         return (
             "backups need the label volume-affinity to be require, which is its default. Remove that label, "
             f"and {_ADD_LINE}"
         )
+    if backups.has_default(view):
+        return f"the default target does not cover it: {default_target.format_remedy(view, service)}"
     return f"no backup is configured: {_ADD_LINE}"

@@ -28,6 +28,8 @@ def require_backup(view: View, volume: ManagedVolume) -> BackupPolicy:
     rehearsal.refuse(view, "make, verify or change backups")
     backup = managed.find_backup(view, volume.id)
     if backup is None:
+        if obstacle := managed.find_default_obstacle(view, volume.id):
+            raise FailedPrecondition(f"volume {volume.id} has no backups, because {obstacle}")
         raise FailedPrecondition(
             f"no service configures backups of volume {volume.id}: set the labels {PREFIX}backup.*"
         )

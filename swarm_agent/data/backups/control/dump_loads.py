@@ -1,6 +1,6 @@
 """Decides when a verification also loads a database's dump, and records the result. Pure.
 
-1. Loads are automatic if the service names a backup target, unless its label ``backup.load`` decides.
+1. Loads are automatic with a backup target, named or default, unless its label ``backup.load`` decides.
 2. Every scheduled verification then loads the dump. Only the node knows whether a backup has one.
 3. If a dump is expected, a verification also starts after the first backup, and after a change of the image.
 4. A failed load of the newest backup suspends retention, and is repeated with a later backup.
@@ -57,7 +57,9 @@ def _find_automatic(view: View, volume: ManagedVolume) -> tuple[VolumeUser, Back
     if found is None:
         return None
     user, policy = found
-    is_on = TARGET_LABEL in user.service.spec.labels if policy.load is None else policy.load
+    labels = user.service.spec.labels
+    has_target = TARGET_LABEL in labels or not backups.names_storage(labels)
+    is_on = has_target if policy.load is None else policy.load
     return found if is_on and policy.verify else None
 
 

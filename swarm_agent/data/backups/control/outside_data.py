@@ -39,7 +39,9 @@ def is_supported(view: View, volume: ManagedVolume) -> bool:
 
 def find_uninspected(view: View, volume: ManagedVolume) -> str:
     """The id of the running writer's container, if that has to be inspected."""
-    if not is_supported(view, volume) or data_map.find_policy(view, volume.id) is None:
+    if not is_supported(view, volume) or not (
+        data_map.find_policy(view, volume.id) or managed.find_backup(view, volume.id)
+    ):
         return ""
     container = managed.find_container(view, volume)
     return "" if container == volume.inspected else container
@@ -117,7 +119,7 @@ def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:
     if not volume.outside:
         return []
     backup, policy = managed.find_backup(view, volume.id), data_map.find_policy(view, volume.id)
-    is_copied = policy is None or policy.standbys > 0 or policy.on_drain == "move"
+    is_copied = backup is None if policy is None else policy.standbys > 0 or policy.on_drain == "move"
     is_dumped = backup is not None and backup.consistency == "dump" and not is_copied
     siblings = data_map.list_siblings(view, volume.id)
     covered = [name for name in siblings if backup is None or managed.find_backup(view, name)]

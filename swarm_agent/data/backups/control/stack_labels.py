@@ -86,17 +86,13 @@ def _choose_readers(services: Sequence[ServiceSpec], path: str) -> list[str | No
     uses = [(one, m) for one in services for m in list_binds(one.task_template) if is_within(m.source, path)]
     if any(not m.read_only or backups.is_excluded(Service(id="", spec=one), path, m) for one, m in uses):
         return []
-    suitable = [one for one, _ in uses if not needs_several_nodes(one) and not _is_free(one)]
+    suitable = [one for one, _ in uses if not needs_several_nodes(one) and not backups.is_cache(one)]
     plain = [
         one
         for one in suitable
         if defaults.mode(one) == "replicated" and f"{_BACKUP}command" not in one.labels
     ]
     return [one.name for one in plain or sorted(suitable, key=defaults.is_global)[:1]]
-
-
-def _is_free(spec: ServiceSpec) -> bool:
-    return spec.labels.get(f"{PREFIX}volume-affinity", "require") != "require"
 
 
 def rename_entries(backup: StackBackup, names: Mapping[str, str | None]) -> StackBackup:
@@ -170,7 +166,7 @@ def _fill_service(
     paths = [path for path in wanted.backed_up_paths if any(is_within(m.source, path) for m in written)]
     paths += read
     is_spread = needs_several_nodes(spec) and not any(".Task.Slot" in name for name in volumes)
-    if not (volumes or paths) or is_spread or _is_free(spec):
+    if not (volumes or paths) or is_spread or backups.is_cache(spec):
         return spec
     if f"{_BACKUP}repository" not in labels:
         labels.setdefault(TARGET_LABEL, backup.target)

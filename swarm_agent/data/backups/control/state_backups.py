@@ -23,6 +23,7 @@ from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.volume_options import (
+    DEFAULT,
     PREFIX,
     STATE_REPOSITORY,
     STATE_SECRET,
@@ -62,6 +63,7 @@ def resolve_policy(view: View) -> BackupPolicy | None:
     target = _find_target(view)
     if not target:
         return None
+    target.pop(DEFAULT, None)
     target |= {"secret": target.pop(STATE_SECRET), "consistency": "stop"}
     policy = options({f"{PREFIX}backup.{key}": value for key, value in target.items()}).volume
     return replace(policy.backup, consistency="") if policy and policy.backup else None  # it stops no task

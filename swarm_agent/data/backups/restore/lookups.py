@@ -1,6 +1,6 @@
 """Keeps a task from starting on a new, empty volume whose repository has backups. Pure.
 
-A new volume with backup labels gets its record before its first task. Its ``lookup`` has these states:
+A new volume with backups gets its record before its first task. Its ``lookup`` has these states:
 
 ``due``
     The repository has not been read yet. The task waits.
@@ -43,6 +43,7 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume, Volume
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.objects.volumes import is_shared
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.map import claims, data_map, managed, sharing
 
 MAY_HAVE_BACKUPS = ("found", "unmounted", "unreadable")
@@ -94,12 +95,12 @@ def has_placed_writer(view: View, name: str) -> bool:
 
 
 def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
-    """Whether a volume without a record has backup labels, and may be empty because no task has used it."""
+    """Whether a volume without a record gets backups, and may be empty because no task has used it."""
     if managed.is_only_read(view, name):  # a new checkout is not an empty volume
         return False
     writers = data_map.list_writers(view, name)
-    has_one = len(writers) == 1 and slot_volumes.is_tracked(writers[0].service)
-    if not (has_one or sharing.allows_several(writers)) or not managed.find_backup(view, name):
+    follows = all(slot_volumes.is_tracked(user.service) for user in writers)
+    if not (follows or sharing.allows_several(writers)) or not managed.find_backup(view, name):
         return False
     if any(is_shared(node, name) for node in usage.rows.values()) or has_placed_writer(view, name):
         return False
@@ -131,7 +132,9 @@ def find_obstacle(
         if volume is None:
             users = (service, *view.services.by("volume", name))
             labelled = any(label.startswith(PREFIX) for user in users for label in user.spec.labels)
-            if labelled and is_needed(committed, usage, name):
+            # The same pass records the volume of an image and replaces the task that has reported it.
+            known = committed if committed.services.get(service.id) is service else view
+            if (labelled or backups.has_default(committed)) and is_needed(known, usage, name):
                 return VolumeObstacle(_describe_due(name))
         elif is_waiting(volume):
             if volume.operation is not None and data_map.is_busy(volume):

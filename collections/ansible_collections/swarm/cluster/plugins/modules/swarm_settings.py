@@ -92,6 +92,8 @@ options:
       - Backup targets by name, for the service label C(swarm-agent.volume.backup.target). They replace the existing ones.
       - Each has C(repository) and C(secret), and optionally C(env_secret), C(schedule), C(timezone), C(keep) and C(timeout), with the values of the
         service labels of these names. The secrets must exist before a service uses the target.
+      - One target may have C(default) set to V(true), and then needs a C(schedule). It backs up the volumes of all services that name no
+        target, except caches and those whose backup would stop a task. Added in version 0.14.0.
       - C(verify) is the time between verifications of the newest backup, such as V(720h), or V(off) in quotes. It is a week by default.
       - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule),
         which is required, and after changes.
@@ -250,6 +252,7 @@ EXAMPLES = r"""
         env_secret: restic-env
         schedule: "0 3 * * *"
         keep: daily=7,monthly=12
+        default: true
 
 - name: Send problems by mail
   swarm.cluster.swarm_settings:
@@ -303,6 +306,7 @@ settings:
 import re
 import time
 
+from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption, _metadata, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import assignments
@@ -323,7 +327,13 @@ def build_target_labels(targets):
         path = "backup_targets.%s" % name
         if not isinstance(settings, dict) or not settings:
             raise Invalid(path, "must be a dictionary with repository and secret")
-        for key, value in text_map({k: v for k, v in settings.items() if v is not None}, path).items():
+        given = {k: v for k, v in settings.items() if v is not None}
+        try:
+            if boolean(given.pop("default", False)):  # false is not stored, so that it needs no complete upgrade
+                given["default"] = "true"
+        except TypeError:
+            raise Invalid(path + ".default", "must be true or false")
+        for key, value in text_map(given, path).items():
             labels["%s%s.%s" % (TARGET, name, key.replace("_", "-"))] = value
     return labels
 

@@ -10,7 +10,7 @@ module: swarm_volume_backup
 short_description: Back up volumes with restic, verify their backups, or change their repositories' keys
 version_added: 0.3.0
 description:
-  - Makes a backup now, as the service's C(swarm-agent.volume.backup.*) labels configure it.
+  - Makes a backup now, as the default target or the labels C(swarm-agent.volume.backup.*) configure it.
     With the consistency C(stop), the task is stopped meanwhile, and the module waits until it runs again.
   - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
 extends_documentation_fragment:

@@ -93,7 +93,8 @@ argument_specs:
         description: >-
           Backup targets for volumes, by name, as the option C(backup_targets) of the module C(swarm_settings)
           takes them. They replace the swarm's; if this is unset, those stay. A target's C(verify) is the
-          time between verifications of the newest backup, or C(off).
+          time between verifications of the newest backup, or C(off). The one with C(default) set to true backs up
+          all services that name none.
         type: dict
       swarm_identities:
         description: >-

@@ -180,15 +180,17 @@ def _is_audited(change: Change) -> bool:
 
 
 def _described(change: Change) -> AuditedChange:
-    row = change.row
+    row, old, new = change.row, change.old, change.new
+    specs = getattr(old, "spec", None), getattr(new, "spec", None)
+    paths = changed_paths(*specs) if old is not None and new is not None and specs[0] != specs[1] else []
     return AuditedChange(
         type(row).__struct_config__.tag,
         row.id,
         _name(row),
-        change.old.version if change.old is not None else 0,
-        change.new.version if change.new is not None else 0,
-        _fields(change.old, change.new) if change.old is not None and change.new is not None else (),
-        name_action(change.old, change.new),
+        old.version if old is not None else 0,
+        new.version if new is not None else 0,
+        _fields(old, new, paths) if old is not None and new is not None else (),
+        name_action(old, new, paths),
     )
 
 
@@ -198,14 +200,14 @@ def _name(row: Any) -> str:
     return str(getattr(getattr(row, "spec", None), "name", "") or "")
 
 
-def _fields(old: Record, new: Record) -> tuple[str, ...]:
+def _fields(old: Record, new: Record, spec_paths: Sequence[str]) -> tuple[str, ...]:
     found: list[str] = []
     for name in new.__struct_fields__:
         before, after = getattr(old, name), getattr(new, name)
         if before == after or name in _STAMPS:
             continue
         if name == "spec":
-            found += changed_paths(before, after)
+            found += spec_paths
         elif name == "mutes":  # their keys say what is muted
             found += [f"mutes.{key}" for key in {**before, **after} if before.get(key) != after.get(key)]
         elif name == "receivers":  # their names are not secret

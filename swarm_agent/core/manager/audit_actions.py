@@ -12,17 +12,17 @@ restart too. The first rule that applies gives it:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from swarm_agent.core.objects.base import Record
-from swarm_agent.core.objects.spec.diff import changed_paths
 from swarm_agent.core.objects.stored.records import Service, Stack
 
 _BY_ONLY_FIELD: Final = {"TaskTemplate.ForceUpdate": "restarted", "Mode.Replicated.Replicas": "scaled"}
 
 
-def name_action(old: Record | None, new: Record | None) -> str:
-    """Return "" for any other change."""
+def name_action(old: Record | None, new: Record | None, paths: Sequence[str]) -> str:
+    """Return "" for any other change. ``paths``: of the fields in which their specs differ."""
     if isinstance(old, Stack) and isinstance(new, Stack) and old.deployments and new.deployments:
         last = new.deployments[-1]
         return "rolled back" if last.state == "rollback" and last.number != old.deployments[-1].number else ""
@@ -32,7 +32,6 @@ def name_action(old: Record | None, new: Record | None) -> str:
         return "rolled back"
     if bool(old.stopped_at) != bool(new.stopped_at):
         return "stopped" if new.stopped_at else "started"
-    paths = changed_paths(old.spec, new.spec)
     if not paths and _is_paused(old) != _is_paused(new):
         return "paused" if _is_paused(new) else "resumed"
     return _BY_ONLY_FIELD.get(paths[0], "") if len(paths) == 1 else ""

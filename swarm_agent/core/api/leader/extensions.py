@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.changes import (
@@ -61,11 +61,9 @@ class Rule(Generic[R]):
     """A function for the changes of one class. A check that ``is_early`` precedes the core's own."""
 
     def __init__(self, kind: type[T], function: Callable[[View, T], R], *, is_early: bool = False) -> None:
-        def apply(view: View, change: object) -> R | None:
-            return function(view, change) if isinstance(change, kind) else None
-
         self.kind: type = kind
-        self.apply, self.is_early = apply, is_early
+        self.apply: Callable[[View, Any], R] = function
+        self.is_early = is_early
 
 
 class WritePolicy(Protocol):
@@ -118,18 +116,18 @@ class Admission:
     @contextlib.contextmanager
     def check_around(self, view: View, change: CheckedChange) -> Iterator[None]:
         """Run the early checks, then the block with the core's own, and then the others."""
-        for rule in self.checks:
+        rules = [rule for rule in self.checks if isinstance(change, rule.kind)]
+        for rule in rules:
             if rule.is_early:
                 rule.apply(view, change)
         yield
-        for rule in self.checks:
+        for rule in rules:
             if not rule.is_early:
                 rule.apply(view, change)
 
     def list_warnings(self, view: View, change: AcceptedChange) -> list[str]:
-        return [
-            one for code, rule in self.warnings for one in with_code(code, rule.apply(view, change) or ())
-        ]
+        rules = [(code, rule) for code, rule in self.warnings if isinstance(change, rule.kind)]
+        return [one for code, rule in rules for one in with_code(code, rule.apply(view, change) or ())]
 
     @contextlib.contextmanager
     def prefer_violations(self, view: View, row: Service | Network) -> Iterator[None]:

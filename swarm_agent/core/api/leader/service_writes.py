@@ -115,12 +115,18 @@ async def update(backend: Leader, command: UpdateService) -> Response:
             Put(changed, now.version),
         ]
 
-    change(service)  # an invalid spec is reported before an outdated version
+    unsent = [change(service)]  # an invalid spec is reported before an outdated version
+
+    def decide(now: Service) -> list[Put | Delete]:
+        """The first attempt follows without a pause, but ``service`` was read before the last one."""
+        first = unsent.pop() if unsent else None
+        return first if first and now is service else change(now)
+
     notices += left + private_ports.list_warnings(service.spec, spec)
     if not is_deployment:  # a redeployment is no manual scaling
         notices += with_code(Cause.NOTE, list_scaling_warnings(spec, service.spec))
     set_result(backend, lambda: json_response({"Warnings": notices or None, **opened}))
-    await write_spec(backend, Service, service.id, command.version, service.id, change)
+    await write_spec(backend, Service, service.id, command.version, service.id, decide)
     return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None, **opened})
 
 

@@ -78,7 +78,7 @@ class Controller(ABC):
     @property
     def heeds_tasks(self) -> bool:
         """Whether changes of tasks may concern it at present. Asked again after each change of another record."""
-        return type(self).of_task is not Controller.of_task
+        return True
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002 - for those that override it
         """As ``interests``, for a changed task. Most changes are of tasks, so ``service``, the one it belongs to, is looked up once for all."""

@@ -102,6 +102,8 @@ class Controllers:
             self._placement,
         )
         self._by_kind: dict[KeyKind, Controller] = {c.kind: c for c in self._all}
+        self._following = self._list_overriding("of_task")
+        self._beginning, self._finishing = self._list_overriding("begin"), self._list_overriding("finish")
         self._concerned: dict[type[Record], list[Callable[[Change], Iterable[Wanted]]]] = defaultdict(list)
         for controller in self._all:
             for kind in controller.watches:
@@ -114,6 +116,9 @@ class Controllers:
         """What is not reconciled for now, and until when."""
         return self.queue.quarantined
 
+    def _list_overriding(self, method: str) -> list[Controller]:
+        return [one for one in self._all if getattr(type(one), method) is not getattr(Controller, method)]
+
     def _subject(self, key: Key) -> Key:
         return self._by_kind[key.kind].subject(key)
 
@@ -121,7 +126,7 @@ class Controllers:
     def changed(self, changes: Iterable[Change]) -> None:
         """Apply committed changes to ``usage``, and queue the keys that they concern."""
         services = self.store.services
-        heeding = self._heeding()
+        heeding = None
         for change in changes:
             self.memory.book(change)
             row = change.row
@@ -129,6 +134,7 @@ class Controllers:
                 if runs_on(change) and self._is_alone(row):
                     continue
                 service = services.get(row.service_id)
+                heeding = heeding or self._heeding()
                 for of_task in heeding:
                     if wanted := of_task(change, service):
                         self._want(wanted)
@@ -136,7 +142,7 @@ class Controllers:
                 for interests in self._concerned.get(type(row), ()):
                     if wanted := interests(change):
                         self._want(wanted)
-                heeding = self._heeding()
+                heeding = None
         self.memory.forget_revisions()
 
     def _is_alone(self, task: Task) -> bool:
@@ -144,7 +150,7 @@ class Controllers:
         return self.store.tasks.count("slot", slot_index_key(task.service_id, task.slot_key)) == 1
 
     def _heeding(self) -> list[Callable[[Change, Service | None], Iterable[Wanted]]]:
-        return [controller.of_task for controller in self._all if controller.heeds_tasks]
+        return [controller.of_task for controller in self._following if controller.heeds_tasks]
 
     def _look_at_everything(self) -> None:
         """Queue all keys of a new leader, grouped by service or node. Sorted by kind, the first passes would spend their budget on a single kind."""
@@ -190,7 +196,7 @@ class Controllers:
             self.usage.book(MAX_BOOKED)
             return ()
         keys = queue.take(MAX_KEYS)
-        for controller in self._all:
+        for controller in self._beginning:
             controller.begin()
         p = Transaction(self.store, self.memory, now, self._new_id)
         budget = PassBudget(p, self.most)
@@ -219,7 +225,7 @@ class Controllers:
             if not (may_start and budget.run(controller.reconcile(p, key))):
                 p.more(key)
         self._at = RESCHEDULE
-        for controller in self._all:
+        for controller in self._finishing:
             controller.finish(p)
         self._placement.place_tasks(p, budget)
 

@@ -174,13 +174,13 @@ def up_to_date(view: View, task: Task) -> bool:
         return False
     if service.job is not None:
         return task.iteration == service.job.iteration
+    if task.revision_id == service.revision_id:
+        return view.revisions.get(task.revision_id) is not None
     present, own = view.revisions.get(service.revision_id), view.revisions.get(task.revision_id)
     if present is None or own is None or not same_but_placement(present, own):
         return False
     node = view.nodes.get(task.node_id)
-    return present.id == own.id or (
-        node is not None and node_matches(defaults.constraints(present.template), node)
-    )
+    return node is not None and node_matches(defaults.constraints(present.template), node)
 
 
 def _core(revision: Revision) -> str:

@@ -287,9 +287,10 @@ class ClusterNetworkState:
                 self._leave(old)
             if new is not None:
                 self._enter(new)
-        for row in (old, new):
-            if row is not None:
-                self._derive_task(row)
+            if old is not None:
+                self._derive_task(old)
+        if new is not None:
+            self._derive_task(new)
         row = new or old
         if row is not None:  # whether its predecessor stays a backend depends on this task
             for other in self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)):

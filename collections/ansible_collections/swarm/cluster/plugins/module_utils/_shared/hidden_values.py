@@ -48,6 +48,8 @@ def hide_credentials(text: str, marker: str = HIDDEN) -> str:
 
 def hide_in_error(text: str) -> str:
     """Hide what the engine's and the runtime's errors quote of a spec."""
+    if not text:  # as in nearly every status of a task
+        return text
     program = _PROGRAM.search(text)
     if program and (cause := _NOT_FOUND.search(text, program.end())):
         text = f'{text[: program.end()]}{HIDDEN}"{text[cause.start() :]}'

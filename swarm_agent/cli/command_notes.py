@@ -25,7 +25,13 @@ NOTES = {
 
         A missing variable is found by the names that the stack has recorded. After `docker stack deploy`,
         for a new variable, and with `--only`, the deployed values are compared instead. That misses ports,
-        replicas and the contents of configs, and refuses an edited default once.""",
+        replicas and the contents of configs, and refuses an edited default once.
+
+        A build is compared only by its layers if it has `no_cache`, `no_cache_filter`, `pull`, `ssh`,
+        `additional_contexts` or a remote context, or if its Dockerfile has `ONBUILD`, another `syntax` than
+        Docker's, or an `ADD` with a URL or a variable. The same holds if the context has more than 256 MiB
+        or 50,000 entries or changes during the build, and if a base image needs a login and your engine
+        does not list it. Pull such an image before you deploy.""",
     "stack rm": """
         `--volumes` also keeps volumes with a driver or options, those of relative mounts, and those that no
         service of the stack mounts any more. It keeps a volume with its own `name:` if that also exists on

@@ -1,6 +1,15 @@
 """The doctor's findings: each code's meaning, its consequence and one remedy. Pure.
 
 Other remedies belong in the code's section of the manual, which ``swarmctl help CODE`` prints.
+
+A finding has one of three sources:
+
+- The store. Write a pure function, and call it from ``find_in_nodes``, ``find_in_objects`` or
+  ``find_in_service`` in ``diagnostics/findings/doctor.py``. If a service can get the finding through time
+  alone, extend ``depends_on_time``.
+- A node's check in ``diagnostics/node``. The check returns a ``Trouble`` with the finding's code, and the row
+  has ``examined=True``.
+- A node condition. Use one only if the scheduler or ``/readyz`` must act on the problem.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""What a manager needs for the rows of earlier releases. Workers do not import this module."""
+"""What a manager needs for the rows of earlier releases. Workers do not import this module.
+
+To add a conversion, write a pure function from a row to a row, and list it here:
+
+- It returns an equal row for its own result, and for whatever the running code writes. One that could misread
+  present rows sets ``is_below_previous``.
+- It sets only fields that the previous release knows, and causes no task to be replaced.
+- The old field stays in its struct. A follower's snapshot would otherwise drop it before the leader has
+  converted the row.
+- Its test reads a recorded row of ``tests/fixtures/releases``, and asserts the converted value.
+"""
 
 from __future__ import annotations
 

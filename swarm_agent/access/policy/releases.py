@@ -2,6 +2,11 @@
 
 The permission names a service, and each write is judged against the service as it is stored then. So it also
 holds for a service that is created later, or again, and ends for one that gains access to its host.
+
+An identity has stacks or services, never both, because the routes for commands in tasks, uploads and backups
+rely on a stack's policy. It lists services by name, because an inventory declares identities before its roles
+create the services. Only an admin, or the deployer of a stack with that prefix, can create a service of such
+a name.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """What the label ``swarm-agent.names: compose`` adds to the endpoints of a service's tasks. Pure.
 
 A database that the node observes always counts as starting, because it may look itself up before it listens.
+
+A single replica connects from its virtual IP. The task does not own that address: two tasks overlap in a
+``start-first`` update, and the address must become a load balancer when the service is scaled. UDP is not
+translated, since a flow would keep leading to a replaced task.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """Records in advance until when the owner of a volume may be granted leases.
 
 Leases are not in the log. Without this limit, a leader that is elected after a blackout would have to assume
-that the writers had run all the time. ``docs/design/data.md`` has the argument.
+that the writers had run all the time.
+
+``leased_until`` is 30 s ahead, so a leader that commits nothing for 15 to 30 s grants that node no more
+leases. A single manager sets no limit, because it must keep granting leases with a full disk.
+``--force-new-cluster`` and a restore clear it, because their log may lack later extensions.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@
 3. If the final response differs, as by warnings about the new state, one more commit stores it.
 4. A command that commits nothing, such as a refusal or a dry run, has no receipt and runs again.
 5. A resumable command gets its receipt after its last step. Until then, a repetition continues the work.
+
+A handler calls ``set_result`` before it proposes, because a response that is built afterwards would be lost
+with the leader. If it has not, a repetition can get ``response_lost``. A handler whose steps can be continued
+from the present state calls ``mark_resumable`` instead.
 """
 
 from __future__ import annotations

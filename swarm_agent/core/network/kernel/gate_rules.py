@@ -4,6 +4,16 @@ They are part of the host's tables ``swarm``, so that no port is ever translated
 packet of an outside connection is left untranslated, and passes the input hook like one for a program of the
 host. If the firewall accepts it, a copy goes to ``lo``, and ``gate_filters`` moves it to the original's link.
 There it is tracked, translated and forwarded. Later packets follow that conntrack entry.
+
+The copy has these limits:
+
+- If IPv6 is disabled on ``lo`` alone, outside IPv6 clients cannot connect.
+- Prerouting rules see the first packet twice. The copy has lost the client's MAC address, so only input rules
+  can match that.
+- The copy's TTL is lower by one. In IPv4 it has the flag "don't fragment", so a flow's first datagram is lost
+  if it arrives whole and exceeds the tunnel's MTU.
+- On an uplink bridge that calls netfilter, a flow's first IPv6 datagram is lost if it exceeds the containers'
+  MTU.
 """
 
 from __future__ import annotations

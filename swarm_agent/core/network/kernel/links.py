@@ -8,6 +8,11 @@ Each namespace needs ``ip_forward``, or DNAT on a bridge fails for every connect
 iptables, so that the rules of virtual IPs see its frames; ``ov-node`` is routed, and must not inherit that
 setting. ``rp_filter`` is off, because a client's packets enter ``ov-node`` by the tunnel while their way back
 is the host. Redirects would make tasks bypass the gateway.
+
+The tunnels' source is the host's data address, because peers accept no other. Behind 1:1 NAT the host lacks
+that address, so its routes select the source. If the address appears later, as during a boot, the next check
+recreates the tunnels with it. If it disappears, a running agent keeps it as the source, so that the traffic
+of a VPN that is down does not leave by the default route.
 """
 
 from __future__ import annotations

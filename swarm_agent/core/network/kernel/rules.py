@@ -6,6 +6,14 @@ Invariants: the text of a whole table replaces it in one transaction, and an upd
 ever meets an incomplete rule. The hooks' priority of -105 puts them before Docker's own at -100.
 
 ``ov-node`` is one hop more than a Docker bridge has, so it raises a TTL of 1 to 2 for its own tasks.
+
+For published ports:
+
+- Every inbound packet sets the mark, because a client may reuse its port through another host.
+- Each sending host has a conntrack zone, so simultaneous connections from one client port get distinct source
+  ports.
+- Connections from loopback and local tasks get the source 10.240.0.N, which every host can route.
+- A port without a ready backend is refused before the user's firewall can drop it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Checks this host for other users of services' data: for the leader, before a start, and for the doctor."""
+"""Checks this host for other users of services' data: for the leader, before a start, and for the doctor.
+
+Before the leader writes a service with writable mounts, it asks the nodes that are up which containers
+outside the swarm use that data. Nothing is stored, because a report would be stale right after ``docker
+compose up``. A node delays a start only for a second server of a database, because a service that shares
+other files with Compose must survive a restart.
+"""
 
 from __future__ import annotations
 

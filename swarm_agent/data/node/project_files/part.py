@@ -1,4 +1,9 @@
-"""Connects the files of Compose projects to a node's tasks and its description."""
+"""Connects the files of Compose projects to a node's tasks and its description.
+
+Engines before 26 have no ``subpath``, so the node binds a single file out of its volume after checking that
+it is no link. Another service could replace it between the check and the start, so stack policies refuse
+these mounts.
+"""
 
 from __future__ import annotations
 

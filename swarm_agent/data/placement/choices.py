@@ -11,10 +11,13 @@ from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirem
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import get_mounts, lost_node
+from swarm_agent.core.objects.databases import catalogue, servers
+from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.kept_volumes import AFFINITY, has_kept_name, is_added
 from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
-from swarm_agent.core.objects.stored.records import Node, VolumeClaim
+from swarm_agent.core.objects.stored.records import Node, Service, VolumeClaim
 from swarm_agent.core.objects.volumes import find_details, is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.failover import left_directories
@@ -48,32 +51,43 @@ def format_choices(
         command += " --allow-empty"
     command += advice.format_other_losses(view, target, lacking, siblings)
     is_same_host = target is not None and target.description.hostname == claim.current.hostname
+    service = slot_volumes.find_service(view, claim)
+    is_database = service is not None and _is_database(service)
     if is_directory(claim.volume) and has_copy and is_same_host:
         return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
     if has_copy:
         copy = "another task's copy" if target and target.id in used else "the older copy"
         without = f"to continue from {copy} on {quoted_node}, run {command}"
+    elif is_database and not claim.current.deleted:
+        needs = f"make sure that {quoted_node} has the directory, and " * is_directory(claim.volume)
+        without = f"only if the database is lost for good, give up all its data: {needs}run {command}"
     elif is_directory(claim.volume):
         without = f"to start without it, make sure that {quoted_node} has the directory, and run {command}"
     else:
         without = f"to start empty, run {command}"
-    without += _format_declarations(view, claim)
+    if service is not None and not is_database:
+        without += _format_declarations(view, service, claim)
     if claim.current.deleted:
         return without
     move = _format_move(view, claim, node, itertools.chain([target], targets)) if node and target else ""
     return f"{_format_return(view, claim, node)}{move}; {without}"
 
 
-def _format_declarations(view: View, claim: VolumeClaim) -> str:
+def _is_database(service: Service) -> bool:
+    """Return whether the service is a database server. Redis and its forks often are caches instead."""
+    server = servers.recognize(defaults.container(service.spec.task_template), None)
+    return is_server(service) and not (server and catalogue.get_origin(server.product) == "redis")
+
+
+def _format_declarations(view: View, service: Service, claim: VolumeClaim) -> str:
     """Return how to declare that a mount has no data. A service whose labels make it wait gets no advice."""
-    service = slot_volumes.find_service(view, claim)
-    if service is None or claim.pending or options_of(service).volume_affinity:
+    if claim.pending or options_of(service).volume_affinity:
         return ""
     text = f"; if the service is only a cache, give it the label {AFFINITY}=prefer"
     if has_kept_name(claim.service, claim.volume):
         mount = get_mounts(view, slot_volumes.sketch_task(service, claim.slot)).get(claim.volume)
         return text + (_format_ephemeral(mount) if mount and is_added(mount) else "")
-    return f"{text}; if it only reads these files, mount them read-only (:ro)"
+    return f"{text}; if it only reads these files, mount them read-only"
 
 
 def _format_ephemeral(mount: Mount) -> str:

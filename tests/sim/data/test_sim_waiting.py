@@ -354,11 +354,25 @@ def test_a_replica_waits_for_a_container_that_started_but_never_became_healthy(s
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("program", "may_be_cache"), [("postgres", False), ("redis-server", True)])
+def test_a_database_is_not_offered_the_remedies_of_a_cache(site, program, may_be_cache):
+    container = {"Mounts": [VOLUME], "Args": [program], "Env": ["PGDATA=/data"]}
+    site.do(site.cluster.create("shop_app", 1, Container=container, TaskTemplate=dict(WORKERS)))
+    site.project.sleep(15)
+    site.cut_power(site.write(VOLUME))
+    offers = ("volume-affinity=prefer", "mount them read-only", "to start empty")
+    assert [one in site.read_findings() for one in offers] == [may_be_cache] * len(offers)
+    assert ("give up all its data" in site.read_findings()) != may_be_cache
+    site.follow_advice()
+    assert len(site.list_hosts()) == 1
+
+
+@pytest.mark.slow
 @each_kind
 def test_a_read_only_mount_releases_a_waiting_task(site, mount):
     site.create(mount)
     site.cut_power(site.write(mount))
-    assert "(:ro)" in site.read_findings()
+    assert "mount them read-only" in site.read_findings()
     changed = {"Mounts": [mount | {"ReadOnly": True}]}
     site.do(
         site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(changed))

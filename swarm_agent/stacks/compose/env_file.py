@@ -52,6 +52,7 @@ class VariableUses:
     def __init__(self) -> None:
         self.unset: dict[str, set[Place]] = {}  # those that count as empty
         self.defaulted: dict[str, set[Place]] = {}  # those that have an alternative there
+        self.unlike_empty: set[str] = set()  # of those, the ones for which an empty value does not select it
         self.quotable: set[str] = set()  # the other names may be parts of passwords
         self.given: dict[str, bool] = {}  # the set ones, and whether a value would be another without them
 
@@ -59,8 +60,9 @@ class VariableUses:
         self.unset.setdefault(name, set()).add(place)
         self.quotable.update([name] if may_quote else [])
 
-    def add_defaulted(self, place: Place, name: str) -> None:
+    def add_defaulted(self, place: Place, name: str, is_like_empty: bool = False) -> None:
         self.defaulted.setdefault(name, set()).add(place)
+        self.unlike_empty.update([] if is_like_empty else [name])
         self.quotable.add(name)
 
     def add_given(self, name: str, has_effect: bool) -> None:

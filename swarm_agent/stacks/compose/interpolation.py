@@ -21,8 +21,9 @@ MAX_DEPTH = 16
 class VariableScope(NamedTuple):
     """The variables of the value at ``place``. ``unset`` gets a name, and whether a message may quote it.
 
-    ``absent`` gets the name of an unset variable that has an alternative, such as a default. ``given`` gets
-    that of a set one, and whether the text would be another without it.
+    ``absent`` gets the name of an unset variable that has an alternative, such as a default, and whether an
+    empty value selects that too. ``given`` gets that of a set one, and whether the text would be another
+    without it.
     """
 
     variables: Mapping[str, str]
@@ -30,7 +31,7 @@ class VariableScope(NamedTuple):
     budget: ExpansionBudget
     place: Place
     is_secret: bool = True
-    absent: Callable[[str], None] | None = None
+    absent: Callable[[str, bool], None] | None = None
     given: Callable[[str, bool], None] | None = None
 
     def expand(self, name: str, before: str = "${", after: str = "", default: str = "") -> str:
@@ -51,7 +52,7 @@ def interpolate(
     variables: Mapping[str, str],
     unset: Callable[[Place, str, str, bool], None],
     budget: ExpansionBudget,
-    absent: Callable[[Place, str], None] | None = None,
+    absent: Callable[[Place, str, bool], None] | None = None,
     given: Callable[[str, bool], None] | None = None,
 ) -> YamlNode:
     """Replace the variables in all values, not in keys.
@@ -159,7 +160,7 @@ def _expression(text: str, scope: VariableScope, depth: int, before: str) -> str
         return scope.expand(name[0], before)
     given = scope.variables.get(name[0])
     if given is None and scope.absent is not None:
-        scope.absent(name[0])
+        scope.absent(name[0], operator[0].startswith(":"))
     present = bool(given) if operator[0].startswith(":") else given is not None
     word = operator[0][-1]
     if word != "+" and present:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
@@ -63,12 +63,14 @@ class LostValueCheck:
         self._lost = self._missing.keys() & set(self._previous.set_variables)
 
     def check_values(self) -> None:
+        lost = [name for name in sorted(self._lost) if not (self._project.only and self._is_traceable(name))]
         remarks = [
             Remark(*min(self._missing[name]), "", f"variable {name} is not set, but its value is deployed")
-            for name in sorted(self._lost)
-            if not (self._project.only and self._is_traceable(name))
+            for name in lost
         ]
-        _refuse(remarks or [*self._compare(self._project, _list_values), *self._list_vanished()])
+        have_defaults = self._uses.unlike_empty.union(self._uses.unset).isdisjoint(lost)
+        _refuse(remarks, lost if have_defaults else ())
+        _refuse([*self._compare(self._project, _list_values), *self._list_vanished()])
 
     def check_mounts(self, mounted: Project) -> None:
         """``mounted`` has volumes and configs in place of relative paths, as the deployed services do."""
@@ -169,9 +171,9 @@ def record_inputs(project: Project, previous: ProjectInputs | None) -> ProjectIn
     )
 
 
-def _refuse(remarks: list[Remark]) -> None:
+def _refuse(remarks: list[Remark], defaulted: Sequence[str] = ()) -> None:
     if remarks:
-        raise BadProject((*remarks, replace(remarks[0], path="", text=_format_advice())))
+        raise BadProject((*remarks, replace(remarks[0], path="", text=_format_advice(defaulted))))
 
 
 def _format_unset(names: list[str]) -> str:
@@ -286,9 +288,10 @@ def _matches(deployed: str, pattern: str) -> bool:
     return True
 
 
-def _format_advice() -> str:
+def _format_advice(defaulted: Sequence[str]) -> str:
+    """``defaulted``: all missing variables, if an empty value selects the default of each."""
     hint = f" Ansible reads {ENV_FILE} only with env_files: [{ENV_FILE}]." * get_syntax().is_ansible
-    return (
-        f"set the variables, or restore the file that has them.{hint} To deploy without their values, "
-        f"{SetOption('allow_empty', (ENV_FILE,))}"
-    )
+    way_on = f"To deploy without their values, {SetOption('allow_empty', (ENV_FILE,))}"
+    if defaulted:
+        way_on = f'To return to the defaults in the files, deploy once with {join_names(defaulted)} set to ""'
+    return f"set the variables, or restore the file that has them.{hint} {way_on}"

@@ -64,7 +64,8 @@ def test_missing_variable_is_refused_with_and_without_a_record(run, fields, name
         inferred = await deploy(shop, "--yes")
         assert f"services.web: {LOST} {named}, because variable {variable} is not set" in inferred
         for output in (recorded, inferred):
-            assert (ADVICE in output, "hush" in output, "never" in output) == (True, False, False)
+            assert ("hush" in output, "never" in output) == (False, False)
+        assert ADVICE in inferred
         assert shop.service.spec == before
 
     run(story)
@@ -103,6 +104,27 @@ def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatc
         assert output.endswith("exit 2")
         monkeypatch.setenv("PW", "")
         assert "shop_web updated" in await deploy(shop)
+
+    run(story)
+
+
+@pytest.mark.parametrize(
+    ("text", "is_like_empty"),
+    [("${N:-1}", True), ("${N:-1} ${N:-2} ${N:+3}", True), ("${N-1}", False), ("${N:-1} ${N}", False)],
+)
+def test_advice_returns_to_the_default(run, monkeypatch, text, is_like_empty):
+    async def story(shop):
+        write(shop, {"environment": {"A": text}})
+        monkeypatch.setenv("N", "0")
+        await deploy(shop)
+        monkeypatch.delenv("N")
+        output = await deploy(shop)
+        assert ('once with N set to ""' in output, ADVICE in output) == (is_like_empty, not is_like_empty)
+        with monkeypatch.context() as patch:
+            if is_like_empty:
+                patch.setenv("N", "")
+            assert "shop_web updated" in await deploy(shop, *(() if is_like_empty else ADVICE.split()))
+        assert "nothing has changed" in await deploy(shop)
 
     run(story)
 

@@ -46,7 +46,8 @@ async def _converge(api: CallerApi, options: NetworkOptions) -> Json:
         return await _remove(api, stored) if stored else {"changes": [], "network": {}}
     if stored is None:
         spec = _build_spec(options.name, wanted)
-        return {"changes": ["network"], "network": await _create(api, spec), "diff": diff({}, spec, wanted)}
+        shown = {"before": {}, "after": {"network": options.name, **diff({}, spec, wanted)["after"]}}
+        return {"changes": ["network"], "network": await _create(api, spec), "diff": shown}
     wanted = kept_labels.keep(wanted, stored)
     if not (changed := difference(stored, wanted)):
         return {"changes": [], "network": stored, "diff": {"before": {}, "after": {}}}

@@ -24,7 +24,7 @@ from swarm_agent.declarations.options import ServiceOptions, ServiceSettings
 from swarm_agent.declarations.service_changes import NamedObjects, WantedSpec, describe_change
 from swarm_agent.declarations.service_fields import LABELS, build_spec, get_mode, list_assignments, make_base
 from swarm_agent.shared import hidden_values, version_labels
-from swarm_agent.shared.assignments import FieldAssignment, apply, diff, find_option, readable
+from swarm_agent.shared.assignments import FieldAssignment, apply, diff, find_option, get_field, readable
 from swarm_agent.shared.option_values import Invalid
 from swarm_agent.stacks.planning import expected_volumes
 from swarm_agent.stacks.planning.successors import check_successors
@@ -32,6 +32,7 @@ from swarm_agent.stacks.planning.successors import check_successors
 TRACKING_S: Final = 0.5  # in which the swarm begins to apply a new version of a tracked secret
 # In check mode, an earlier task of another module may provide these.
 _PROVIDED: Final = ("secret", "config", "network", "backup target", "hosts")
+_NETWORKS: Final = ("TaskTemplate", "Networks")
 
 
 class ServiceDeclaration(DeclarationRequest, frozen=True, kw_only=True):
@@ -87,7 +88,7 @@ async def _converge(
     if options.image is not None and options.exclusive is None:
         await task.check_omitted(stored["Spec"])
     if task.options.mode in (None, mode := get_mode(stored["Spec"])):
-        return await task.update(stored)
+        return await task.update(view, stored)
     if not options.recreate:
         raise Invalid(
             "mode",
@@ -171,12 +172,12 @@ class _Task:
             "changes": sorted({one.field for one in wanted.assignments}),
             "reset": lost,
             "rebuilt": bool(old),
-            **describe_change(readable("", replaced), readable("", spec), show_values=options.show_values),
+            **self._describe(view, readable("", replaced), readable("", spec)),
             "service": {"Spec": spec},
         }
         return result, {"id": created.get("ID", ""), "change": created.get("Change"), "is_new": True}
 
-    async def update(self, stored: Json) -> tuple[Json, Json]:
+    async def update(self, view: View, stored: Json) -> tuple[Json, Json]:
         declared, before = declared_options.read(stored["Spec"]), declared_options.write(stored["Spec"], None)
         options = replace(self.options, mode=get_mode(before))  # which decides what replicas means
         wanted = await self.build(options, before)
@@ -199,12 +200,16 @@ class _Task:
             "changed": bool(changes),
             "changes": changes,
             "reset": wanted.reset,
-            **describe_change(**diff(before, after, changed), show_values=options.show_values),
+            **self._describe(view, **diff(before, after, changed)),
             "service": stored | {"Spec": spec},
         }
         if _is_run_again(options, spec, changes):
             result["diff"]["prepared"] = f"job {options.name} runs again"
         return result, {"id": stored["ID"], "change": number}
+
+    def _describe(self, view: View, before: Json, after: Json) -> Json:
+        shown = (_name_networks(view, one) for one in (before, after))
+        return describe_change(*shown, show_values=self.options.show_values)
 
     async def _list_skipped(self, options: ServiceOptions, before: Json, after: Json) -> list[str]:
         """Return the version labels of the tracked secrets and configs that a rollback has left behind."""
@@ -237,6 +242,15 @@ class _Task:
             f"the swarm has no {', '.join(missing)} yet, so service {self.options.name} cannot be checked"
         )
         return {}
+
+
+def _name_networks(view: View, spec: Json) -> Json:
+    """Return a spec, or a part of one, with the names of its networks in place of their ids."""
+    named = [
+        one | {"Target": found.spec.name} if (found := view.networks.get(one["Target"])) else one
+        for one in get_field(spec, _NETWORKS) or ()
+    ]
+    return apply(spec, [FieldAssignment(_NETWORKS, named)]) if named else spec
 
 
 def _check_data(view: View, old_id: str, spec: Json) -> None:

@@ -389,7 +389,9 @@ class _StackWriter:
                     stack_warnings.name_service(there.spec, volumes.list_warnings(view, there))
                 )
                 return False
-            changes = [msgspec.to_builtins(change) for change in fields]
+            changes = change_details.describe_fields(
+                view, there.spec, keep_live_count(spec, there.spec), fields
+            )
             with_versions = [*changes, *change_details.list_version_changes(view, there, revision)]
             self._note(
                 "update",

@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+
+import msgspec
 
 from swarm_agent.core.control.references import dealt_with, references
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.diff import FieldChange, service_diff
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments.history import with_network_names
 from swarm_agent.stacks.planning.entry_changes import compare_entries, format_version_path
+
+
+def describe_fields(
+    view: View, before: ServiceSpec, after: ServiceSpec, fields: Sequence[FieldChange]
+) -> list[Json]:
+    """Return the changed ``fields`` with the names of networks, unless only their ids differ."""
+    if any(".Networks" in one.path for one in fields):
+        named = service_diff(with_network_names(view, before), with_network_names(view, after))
+        fields = named if any(".Networks" in one.path for one in named) else fields
+    return list(map(msgspec.to_builtins, fields))
 
 
 def describe_entries(view: View, before: ServiceSpec, after: ServiceSpec, fields: list[Json]) -> Json:

@@ -70,7 +70,7 @@ def compare_entries(before: ServiceSpec, after: ServiceSpec, fields: Sequence[Js
         own = [
             one for path in paths for one in changed.get(path, ()) if not is_same or one.startswith(_VERSION)
         ]
-        if key[0] == "networks" and not is_same:  # their fields have ids
+        if key[0] == "networks" and not is_same:
             moved = (one for item, one in changed.items() if ".Networks." in item and f"{item}.Target" in one)
             own = [path for one in moved for path in one]
         elif not any(path.endswith(("].Source", "].Target")) for path in own):  # it is the same mount

@@ -33,7 +33,7 @@ class FieldChange(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def service_diff(before: ServiceSpec | None, after: ServiceSpec | None) -> tuple[FieldChange, ...]:
-    """The changes between two specs whose networks are already resolved to ids."""
+    """The changes between two specs that both have the ids of their networks, or both the names."""
     return tuple(_differences("", _plain(before), _plain(after)))
 
 

@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _env_files
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import version_labels
-from ansible_collections.swarm.cluster.plugins.module_utils._shared.assignments import FieldAssignment, apply, difference
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.assignments import FieldAssignment, apply, difference, readable
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.docker_logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._drafts import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
@@ -166,6 +166,10 @@ def list_variables(changes):
     }
 
 
+def _select_side(fields, side):
+    return {field["Path"]: readable(field["Path"].rpartition(".")[2], field[side]) for field in fields}
+
+
 def halves(changes, show_values=False, has_secrets=False):
     """The changes that the API reports as the two halves of a diff: by kind and name, the fields that differ."""
     before, after = {}, {}
@@ -178,9 +182,9 @@ def halves(changes, show_values=False, has_secrets=False):
             hidden = {"Before": hidden_values.OLD, "After": hidden_values.NEW}
             fields = [field if hidden_values.is_environment(field["Path"]) else dict(field, **hidden) for field in fields]
         if change["Action"] != "create":
-            before[key] = {field["Path"]: field["Before"] for field in fields}
+            before[key] = _select_side(fields, "Before")
         if change["Action"] != "remove":
-            after[key] = {field["Path"]: field["After"] for field in fields}
+            after[key] = _select_side(fields, "After")
             moves = ["%s %s" % (step["Action"], step.get("To") or "") for step in change.get("Placement") or () if step["Action"] != "keep"]
             if moves:
                 after[key]["tasks"] = sorted(moves)

@@ -105,13 +105,14 @@ def find_option(field: str, given: Json, assign: Callable[[Json], list[FieldAssi
 
 
 def readable(key: str, value: Any) -> Any:
-    """Return a value with its durations as text, such as 1m30s, at any depth."""
+    """Return a value with its durations and permissions as text, such as 1m30s and 0444, at any depth."""
     if isinstance(value, dict):
         return {inner: readable(inner, one) for inner, one in value.items()}
     if isinstance(value, list):
         return [readable("", one) for one in value]
-    is_duration = key in _DURATIONS and isinstance(value, int) and not isinstance(value, bool)
-    return duration_text(value) if is_duration else value
+    if not isinstance(value, int) or isinstance(value, bool):
+        return value
+    return duration_text(value) if key in _DURATIONS else f"0{value:o}" if key == "Mode" else value
 
 
 def diff(before: Json, after: Json, changed: list[FieldAssignment]) -> Json:

@@ -9,13 +9,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-import yaml
 from ansible.parsing.vault import VaultLib, VaultSecret
-from ansible_collections.swarm.cluster.plugins.module_utils import _service_module, _typed_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _service_module
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 from ansible_collections.swarm.cluster.plugins.modules import swarm_launcher
-from ansible_collections.swarm.cluster.plugins.plugin_utils import asking, spellings
+from ansible_collections.swarm.cluster.plugins.plugin_utils import asking
 
 from devtools import reference
 from swarm_agent.core.objects import features
@@ -146,21 +145,6 @@ def test_playbook(tmp_path, capsys, monkeypatch, pipelining):
         assert [row[1] for row in json.loads(base64.b64decode(record))["objects"]] == ["site", "key", "web"]
 
     play(tmp_path, story)
-
-
-@pytest.mark.parametrize(
-    ("typed", "is_changed"),
-    [("007", True), ("22:22", True), ("0x10", True), ("1_000", True), ("8080", False), ("0", False)],
-)
-def test_number_is_compared_with_its_spelling(tmp_path, monkeypatch, typed, is_changed):
-    warnings = []
-    monkeypatch.setattr(_typed_values, "warn", warnings.append)
-    text = f"compose:\n- services: {{web: {{environment: {{A: {typed}, B: '007', BB: 7}}}}}}\n"
-    (tmp_path / "play.yml").write_text(text)
-    spellings.warn_about_numbers(yaml.safe_load(text), f"{tmp_path}/play.yml:1")
-    assert [one.partition(":")[0] for one in warnings] == [
-        "compose[0].services.web.environment.A"
-    ] * is_changed
 
 
 def test_env_file_must_be_utf_8(tmp_path):

@@ -4,7 +4,7 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun, parse_lists
-from ansible_collections.swarm.cluster.plugins.plugin_utils import asking, spellings
+from ansible_collections.swarm.cluster.plugins.plugin_utils import asking
 from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
 
 from tests.ansible.in_process import Modules
@@ -15,11 +15,10 @@ from tests.unit.core.api.test_swarmctl_calls import with_nodes
 SERVICE = {"name": "web", "image": "registry.test/web", "resolve_image": False}
 WEB = {
     "image": "registry.test/web",
-    "environment": {"V": 1.10, "FILE_MODE": 0o640, "WORKERS": 18, "A": yaml.safe_load("yes")},
+    "environment": {"V": 1.10, "WORKERS": 18, "A": yaml.safe_load("yes")},
     "labels": {"traefik.enable": False},
     "deploy": {"resources": {"limits": {"cpus": 0.5}}},
 }
-SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443, 8000]}")
 
 
 @pytest.mark.parametrize(
@@ -28,21 +27,14 @@ SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443
         ("swarm_service", {**SERVICE, "labels": {"v": 1.10, "count": 7, "quoted": "1.10"}}, ["labels.v"]),
         ("swarm_service", {**SERVICE, "env": {"V": 1.10}, "limits": {"cpus": 0.5}}, ["env.V"]),
         ("swarm_service", {**SERVICE, "args": ["--version", 1.10, True]}, ["args[1]", "args[2]"]),
-        ("swarm_service", {**SERVICE, "user": 2013}, ["user"]),
-        ("swarm_service", {**SERVICE, "env": yaml.safe_load("{UMASK: 022, PORT: 8080}")}, ["env.UMASK"]),
         ("swarm_secret", {"name": "pin", "data": 10}, ["data"]),
-        (
-            "swarm_stack",
-            {"name": "shop", "compose": [{"services": {"ssh": SSH}}], "resolve_image": "never"},
-            ["compose[0].services.ssh.ports[0]", "compose[0].services.ssh.user"],
-        ),
         ("swarm_network", {"name": "net", "labels": {"v": 1.10}}, ["labels.v"]),
         ("swarm_config", {"name": "one", "data": 1.10, "labels": {"v": 1.10}}, ["data", "labels.v"]),
         ("swarm_settings", {"labels": {"v": 1.10}}, ["labels.v"]),
         (
             "swarm_stack",
             {"name": "shop", "compose": [{"services": {"web": WEB}}], "resolve_image": "never"},
-            [f"compose[0].services.web.environment.{name}" for name in ("A", "FILE_MODE", "V")],
+            [f"compose[0].services.web.environment.{name}" for name in ("A", "V")],
         ),
     ],
 )
@@ -63,16 +55,11 @@ def test_unquoted_value_is_accepted_with_a_warning(tmp_path, capsys, monkeypatch
 @pytest.mark.parametrize(
     ("typed", "expected"),
     [
-        ("user: 33:33", "user: put the value in quotes"),
         ("hostname: no", "hostname: put the value in quotes"),
         ("args: --queues=mail,pdf", "args: write a list"),
         ("secrets: [{secret_name: a, mode: 440}]", "secrets[0].mode: put the value in quotes"),
         ("mounts: [{type: tmpfs, target: /t, tmpfs_mode: 1777}]", "mounts[0].tmpfs_mode: put the value"),
         ("registry_auth: {username: jo, password: 0123}", "registry_auth.password: put the value"),
-        ("user: '33:33'", ""),
-        ("user: 1000:1000", ""),
-        ("user: 1000", ""),
-        ("user: 1000:0", "user: put the value in quotes"),
         ("args: ['--queues=mail,pdf', 80]", ""),
         ("stop_grace_period: 0.5", ""),
         *((f"configs: [{{config_name: a, mode: 0{mode}}}]", "") for mode in (400, 440, 644, 770, 777, 1777)),
@@ -115,7 +102,6 @@ def test_short_form_is_rejected_with_the_right_form(capsys, tmp_path, typed, for
         ("limits: {cpus: 1e999}", "limits.cpus"),
         ("replicas: .nan", "replicas"),
         ("replicas: true", "replicas"),
-        ("user: {a: 1}", "user"),
         ("args: [{--queue: mail}]", "args[0]"),
         ('env_files: ["a\\0"]', "env_files[0]"),
         ("mounts: [{target: /a, driver_config: 3}]", "mounts[0].driver_config"),
@@ -152,15 +138,6 @@ def test_task_gets_timestamps_and_sets_as_a_module_does():
     params = asking.build_request("service", SERVICE | given, check_mode=False, diff=False)["params"]
     assert params["env"] == {"FROM": "2027-01-02T03:04:05+00:00", "DAY": "2027-01-02"}
     assert params["groups"] == ["audio"]
-
-
-def test_spelling_of_a_listed_number_is_found_in_the_inventory(tmp_path, monkeypatch):
-    warnings, text = [], "services:\n- env: {SSH: 22:22, PORT: 1342}\n"
-    monkeypatch.setattr(_typed_values, "warn", warnings.append)
-    (tmp_path / "group_vars/all").mkdir(parents=True)
-    (tmp_path / "group_vars/all/workloads.yml").write_text(text)
-    spellings.warn_about_numbers(yaml.safe_load(text), "", [tmp_path])
-    assert [one.partition(":")[0] for one in warnings] == ["services[0].env.SSH"]
 
 
 @pytest.mark.parametrize(("option", "path"), [("replica", "replica"), ("xyzzy", "xyzzy"), ("state", None)])

@@ -21,6 +21,7 @@ class ActionModule(Stepwise, DeclaringAction):
     kind = "stack"
     wait_s = 600
     has_jobs = True
+    reads_environment = True
 
     def _execute_module(self, module_args=None, task_vars=None, **more):
         arguments = self._task.args if module_args is None else module_args

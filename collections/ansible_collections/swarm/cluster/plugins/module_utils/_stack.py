@@ -19,7 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._drafts import Missi
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.deployments import encode_file, send_project
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.image_names import strip_digest
-from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user, warn_if_unquoted
+from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_if_unquoted
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.option_values import Invalid
 
 # The keys of a Compose file whose values are arbitrary text.
@@ -140,10 +140,6 @@ def _warn_about_numbers(definition, path):
         inner = ("%s.%s" if isinstance(definition, dict) else "%s[%d]") % (path, key)
         if key in _FREE_TEXT:
             warn_if_unquoted(value, inner, (float,) if key == "labels" else (bool, float))  # labels are often switches
-        elif key == "ports" and isinstance(value, list):
-            warn_about_ports(value, inner)
-        elif key == "user" and not isinstance(value, dict):
-            warn_about_user(value, inner)
         elif isinstance(value, (dict, list)):
             _warn_about_numbers(value, inner)
 

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """PRIVATE to this collection: check options as they were typed, before Ansible converts them.
 
-The spelling of a number is lost by then, so a value that YAML may have changed causes only a warning.
+A value whose type suggests that YAML has changed it causes a warning. The actions refuse a number whose file
+shows that, with ``plugin_utils/spellings.py``.
 No message repeats a text, which may be secret.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -22,9 +22,9 @@ _FREE_TEXT = (
     *("env", "environment", "secret_variables", "labels", "container_labels", "sysctls", "hosts"),
     *("command", "test", "networks", "options", "driver_options", "preferences"),
 )
-_PERMISSIONS = re.compile("mask|mode|perm", re.IGNORECASE)  # in the name of a variable
 _SECRET_TEXT = ("data", "password", "stdin")
 _NAMES = ("name", "user", "username", "groups", "hostname", "filename", "secret_name", "config_name")
+TEXT_OPTIONS = (*_WORD_LISTS, *_FREE_TEXT, *_SECRET_TEXT, *_NAMES)
 _EXAMPLES = {
     "publish": "{published_port: 8080, target_port: 80}",
     "secrets": "{secret_name: NAME}",
@@ -38,9 +38,6 @@ _MAPPING_EXAMPLES = {
     "reservations": "{memory: 64M}",
 }
 _MOST = 1 << 63  # of the API's numbers
-_BASE = 60  # of YAML's numbers with a colon
-_USUAL_LOW_PORTS = (21, 22, 25, 53)
-_USUAL_USERS = (range(1100), range(65532, 65535))
 
 
 def remove_misfits(given: Json, spec: Mapping[str, Json]) -> tuple[Json, list[str]]:
@@ -128,23 +125,15 @@ def _warn_about_option(name: str, value: Any, path: str) -> None:
         warn_about_value(path, 'write a list, such as ["--queues=a,b"]: Ansible splits text at each comma')
     elif name in _SECRET_TEXT and _is_integer(value):
         warn_about_value(path, "put the value in quotes: YAML reads it as a number, so 012 becomes 10")
-    elif name == "user":
-        warn_about_user(value, path)
     elif name in ("mode", "tmpfs_mode") and _is_integer(value) and _lacks_leading_zero(value):
         problem = f"without a leading 0, {value} is decimal and gives the permissions 0{value:o}"
         warn_about_value(path, f'put the value in quotes, as in "0440": {problem}')
 
 
 def warn_if_unquoted(value: Any, path: str, kinds: tuple[type, ...] = (float,)) -> None:
-    """Warn about values, also in lists and mappings, that become text after YAML has dropped their spelling.
-
-    Most integers are written as they are read, so one counts only if its name suggests permissions.
-    """
+    """Warn about values, also in lists and mappings, that become text without their spelling."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            if _is_integer(inner) and inner > 1 and _PERMISSIONS.search(str(key)):
-                problem = "YAML reads it as a number, so 022 becomes 18"
-                warn_about_value(f"{path}.{key}", f"put the value in quotes: {problem}")
             warn_if_unquoted(inner, f"{path}.{key}", kinds)
     elif isinstance(value, list):
         for index, inner in enumerate(value):
@@ -158,23 +147,6 @@ def warn_if_unquoted(value: Any, path: str, kinds: tuple[type, ...] = (float,)) 
 
 def warn_about_value(path: str, problem: str) -> None:
     warn(f"{path}: {problem}")
-
-
-def warn_about_user(value: Any, path: str) -> None:
-    """A usual id, such as 1000, is far more likely than the ``16:40`` that gives the same number."""
-    if not _is_integer(value) or value < _BASE:
-        return
-    user, group = divmod(value, _BASE)
-    if user == group or not any(value in usual for usual in _USUAL_USERS):
-        warn_about_value(path, "put the value in quotes: YAML reads it as a number, so 33:33 becomes 2013")
-
-
-def warn_about_ports(ports: Any, path: str) -> None:
-    """Warn about each of Compose's ports that is the number which YAML makes of a usual ``22:22``."""
-    for index, port in enumerate(ports if isinstance(ports, list) else ()):
-        if _is_integer(port) and port >= _BASE and port % _BASE in _USUAL_LOW_PORTS:
-            problem = f"YAML reads {port // _BASE}:{port % _BASE} as the number {port}"
-            warn_about_value(f"{path}[{index}]", f"put the value in quotes: {problem}")
 
 
 def _is_integer(value: Any) -> bool:

@@ -5,14 +5,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible.plugins.action import normal
 from ansible_collections.swarm.cluster.plugins.module_utils._claims import PLAYBOOK_KEY
 from ansible_collections.swarm.cluster.plugins.plugin_utils.completeness import format_playbook
+from ansible_collections.swarm.cluster.plugins.plugin_utils.spellings import SpellingAction
 
 Json = dict[str, Any]
 
 
-class OwningAction(normal.ActionModule):
+class OwningAction(SpellingAction):
     """Passes the playbook's name, so that another playbook with the same owner does not prune the object."""
 
     def _execute_module(self, module_args: Json | None = None, **more: Any) -> Json:

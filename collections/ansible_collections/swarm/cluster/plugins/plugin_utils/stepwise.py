@@ -7,8 +7,8 @@ import math
 import time
 
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible.plugins.action import normal
 from ansible.utils.display import Display
+from ansible_collections.swarm.cluster.plugins.plugin_utils.spellings import SpellingAction
 
 STEP_S = 10
 
@@ -39,7 +39,7 @@ def in_steps(run, timeout, say, clock=time.monotonic, extends=False, conclude=No
             told = awaited
 
 
-class Stepwise(normal.ActionModule):
+class Stepwise(SpellingAction):
     """Runs the module of the same name. If that fails because ``wait_timeout`` is over, its result has ``awaited``: what it has waited for; and
     ``resume``, if the module takes it as ``resume`` to go on waiting without changing anything again."""
 

@@ -64,6 +64,7 @@ from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
 
 RAW = ROOT / ".cache" / "bench.json"
 SHORT_HEARTBEAT_NS = 1_000_000_000  # Docker Swarm marks a node down after three periods
+SETTLE_S = 10  # after a swarm has formed
 FLOORS = {"floor_host": ["host"], "floor_bridge": ["bridge"], "floor_two_bridges": ["outer", "inner"]}
 
 
@@ -277,6 +278,26 @@ def measure(kind: type[Subject], runs: int, folder: Path) -> dict[str, object]:
     return out
 
 
+def compare_starts(runs: int) -> None:
+    """Print the rows of 50 replicas."""
+    times: dict[str, list[dict[str, float]]] = {"host": [], "overlay": []}
+    for kind in (Ours, Docker):
+        with (
+            tempfile.TemporaryDirectory(prefix="swarm-bench-") as folder,
+            swarm_lab(Path(folder), measured=True) as lab,
+            prioritize_agents(lab),
+        ):
+            subject = kind(lab)
+            subject.prepare()
+            subject.form()
+            time.sleep(SETTLE_S)
+            for network, sides in times.items():
+                sides.append(spread(partial(replicas_50, subject, network), runs))
+    for network, sides in times.items():
+        cells = " | ".join("{median:.2f} ({min:.2f} to {max:.2f})".format_map(side) for side in sides)
+        say(f"| 50 replicas, {network}, s | {cells} | {sides[0]['median'] / sides[1]['median']:.2f} |")
+
+
 def main() -> None:
     os.environ["SWARM_TEST_ENGINE"] = os.environ.get("SWARM_TEST_ENGINE") or releases.NEWEST_ENGINE
     alone = {
@@ -307,11 +328,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="./run bench", allow_abbrev=False)
     parser.add_argument("--runs", type=int, default=3, help="times each measure is taken (default 3)")
     parser.add_argument(
-        "--only", choices=("ours", "docker"), help="measure one side; nothing is written to docs"
+        "--only",
+        choices=("ours", "docker", "starts"),
+        help="measure one side, or 50 replicas on both; nothing is written to docs",
     )
     arguments = parser.parse_args()
     if os.geteuid():
         sys.exit("./run bench needs root: it makes hosts and engines")
+    if arguments.only == "starts":
+        compare_starts(arguments.runs)
+        return
     results: dict[str, object] = {}
     for key, kind in (("ours", Ours), ("docker", Docker)):
         if arguments.only in (None, key):

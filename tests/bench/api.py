@@ -29,6 +29,7 @@ from tests.cluster.swarm_lab import IMAGE, Lab, SwarmHost, swarm_lab
 
 BEGIN = "<!-- from here on: written by ./run bench api -->"
 REPLICAS = 10
+SETTLE_S = 20  # for the work that the services cause after their creation
 NOWHERE = {
     "ContainerSpec": {"Image": f"{IMAGE}:1"},
     "Placement": {"Constraints": ["node.labels.nowhere == true"]},
@@ -124,7 +125,7 @@ def as_docker_swarm(host: SwarmHost) -> None:
     host.start_engine(live_restore=False)
 
 
-def measure(lab: Lab, services: int, rounds: int) -> str:
+def measure(lab: Lab, services: int, rounds: int, only: str | None) -> str:
     as_docker_swarm(lab[2])
     sockets = (lab[1].socket, lab[2].engine_socket)
     for number, socket in enumerate(sockets, 1):
@@ -132,6 +133,9 @@ def measure(lab: Lab, services: int, rounds: int) -> str:
         Client(socket).ask("POST", "/swarm/init", body)
         fill(socket, services)
     clients = (Client(sockets[0]), Client(sockets[1]))
+    if only is not None:
+        time.sleep(SETTLE_S)
+        return row(only, *in_turns(next(call for call in calls() if call.name == only), clients, rounds))
     rows = []
     for call in calls():
         rows.append(row(call.name, *in_turns(call, clients, rounds)))
@@ -174,6 +178,7 @@ def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(prog="./run bench api", allow_abbrev=False)
     parser.add_argument("--services", type=int, default=1000, help="services in each swarm (default 1000)")
     parser.add_argument("--rounds", type=int, default=100, help="times each call is made (default 100)")
+    parser.add_argument("--only", choices=("create",), help="print this row; nothing is written to docs")
     arguments = parser.parse_args(argv)
     if os.geteuid():
         sys.exit("./run bench api needs root: it makes hosts and engines")
@@ -181,7 +186,10 @@ def main(argv: list[str]) -> None:
         tempfile.TemporaryDirectory(prefix="swarm-bench-") as folder,
         swarm_lab(Path(folder), (1, 2), measured=True) as lab,
     ):
-        text = measure(lab, arguments.services, arguments.rounds)
+        text = measure(lab, arguments.services, arguments.rounds, arguments.only)
+    if arguments.only is not None:
+        print(text)
+        return
     target = ROOT / "docs" / "benchmarks.md"
     write_section(target, BEGIN, text)
     print(f"wrote {target}")

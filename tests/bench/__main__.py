@@ -291,11 +291,11 @@ def compare_starts(runs: int) -> None:
             subject.prepare()
             subject.form()
             time.sleep(SETTLE_S)
-            for network, sides in times.items():
-                sides.append(spread(partial(replicas_50, subject, network), runs))
-    for network, sides in times.items():
+            for name, sides in times.items():
+                sides.append(spread(partial(replicas_50, subject, name), runs))
+    for name, sides in times.items():
         cells = " | ".join("{median:.2f} ({min:.2f} to {max:.2f})".format_map(side) for side in sides)
-        say(f"| 50 replicas, {network}, s | {cells} | {sides[0]['median'] / sides[1]['median']:.2f} |")
+        say(f"| 50 replicas, {name}, s | {cells} | {sides[0]['median'] / sides[1]['median']:.2f} |")
 
 
 def main() -> None:

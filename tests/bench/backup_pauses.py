@@ -96,7 +96,7 @@ def measure_store(site, name, service, runs):
         until(
             lambda: any(one["SnapshotAt"] for one in site.inspect(name)["Standbys"]), "a standby", TIMEOUT_S
         )
-    site.wait_for_first_backup(name)
+    site.back_up(name)  # later backups store only what has changed
     with site.writing(name, "mapped") as writer:
         results = [measure_backup(site, name, writer) for _ in range(runs)]
     site.host.swarm("stack", "rm", "shop")

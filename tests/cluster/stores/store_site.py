@@ -63,7 +63,7 @@ class StoreSite:
         for number in self.lab.hosts.keys() - {1}:
             self.lab[number].swarm("swarm", "join", "--token", token, f"{host.address}:2377")
         host.swarm("secret", "create", "password", "-", input="hunter2")
-        target = {"repository": str(repository), "secret": "password", "schedule": "@yearly"}
+        target = {"repository": str(repository), "secret": "password"}  # backups run only on request
         labels = {f"swarm-agent.backup-target.offsite.{key}": value for key, value in target.items()}
         swarm = host.get("/swarm")
         path = f"/swarm/update?version={swarm['Version']['Index']}"
@@ -82,10 +82,6 @@ class StoreSite:
 
     def inspect(self, name):
         return self.host.get(f"/swarm-agent/volumes/shop_{name}")
-
-    def wait_for_first_backup(self, name):
-        until(lambda: self.inspect(name)["LastBackup"], f"the first backup of {name}", TIMEOUT_S)
-        until(lambda: not self.inspect(name)["Operation"], f"the operation on {name} to end", TIMEOUT_S)
 
     def back_up(self, name):
         started = time.time()

@@ -48,7 +48,6 @@ def site(tmp_path_factory):
 
 def find_faults(site, name, client, count, back_up):
     """Back up a store under writes, and return what is wrong with each restored backup that is faulty."""
-    site.wait_for_first_backup(name)
     container, backups = site.find_container(name), []
     with site.writing(name, client) as writer:
         for _ in range(count):

@@ -80,4 +80,3 @@ if __name__ == "__main__":
     download(*sys.argv[1:])
     if not sys.argv[1:]:
         fetch_compose()
-        download_traefik()

@@ -308,4 +308,6 @@ def _find_faulty_host(view: View, task: Task, slot: list[Task]) -> str:
         return ""
     if task.node_id and view.nodes.get(task.node_id) is None:
         return task.node_id
-    return next((get_host(view, one) for one in (task, placed) if _is_faulty(view, one)), "")
+    if _is_faulty(view, task):
+        return get_host(view, task)
+    return get_host(view, placed) if placed is not task and _is_faulty(view, placed) else ""

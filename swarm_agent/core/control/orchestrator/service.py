@@ -310,6 +310,9 @@ def _judge_change(tx: Transaction, service_id: str) -> None:
     if get_change(service) is not service.change or not service.change.is_pending:
         return  # a run that the schedule has just begun gets its record in the next pass
     tasks = tx.view.tasks.base.count("service", service_id)
+    if not tasks and service.revision_id in tx.unplaced_revisions:  # its first tasks have no node yet
+        tx.wake_by(Key(KeyKind.SERVICE, service_id), tx.now + VERDICT_DELAY)
+        return
     if tasks > SMALL:
         if tx.now < (due := tx.memory.verdict_times.get(service_id, 0)):
             tx.wake_by(Key(KeyKind.SERVICE, service_id), due)

@@ -80,7 +80,7 @@ def recognize(spec: ContainerSpec, image: ImageConfig | None) -> DatabaseServer 
     # The official entrypoints put the server's name before options.
     is_default = not spec.command and (not spec.args or re.fullmatch(r"-.*|.*\.conf", spec.args[0]))
     if server is None and is_default:
-        server = _find_program(combine_settings(ContainerSpec(), image or {}))
+        server = _find_program(combine_settings(ContainerSpec(), image)) if image else None
         if server is None and name in BY_IMAGE:
             server = DatabaseServer(BY_IMAGE[name], is_standard=image is None)
         server = server and server._replace(arguments=settings.arguments)

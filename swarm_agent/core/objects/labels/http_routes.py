@@ -362,13 +362,15 @@ def list_closed_urls(labels: Mapping[str, str]) -> list[str]:
     return [f"https://{host}{path}" for host, path in claims]
 
 
-def _list_prefixes(labels: Mapping[str, str]) -> list[str]:
+def _list_prefixes(labels: Mapping[str, str]) -> Sequence[str]:
     """Return the prefix of each route's labels, the main route's first."""
-    if HOSTS_LABEL not in labels:
-        return []
-    return sorted(
-        one.removesuffix("hosts") for one in labels if one.endswith(".hosts") and one.startswith(PREFIX)
-    )
+    return _select_prefixes(tuple(labels)) if HOSTS_LABEL in labels else ()
+
+
+@functools.lru_cache(maxsize=64)  # most services have the same keys
+def _select_prefixes(keys: tuple[str, ...]) -> tuple[str, ...]:
+    hosts = (one for one in keys if one.endswith(".hosts") and one.startswith(PREFIX))
+    return tuple(sorted(one.removesuffix("hosts") for one in hosts))
 
 
 def _list_route_claims(

@@ -243,8 +243,12 @@ def options(labels: Mapping[str, str]) -> Options:
     Raises:
         InvalidSpec: with the label's path.
     """
-    own = [(k, v) for k, v in labels.items() if k.startswith(PREFIX)]
-    return _parsed(tuple(sorted(own))) if own else _NONE
+    return _select_own(tuple(labels.items())) if labels else _NONE
+
+
+@functools.lru_cache(maxsize=64)  # one write reads the options of its service dozens of times
+def _select_own(labels: tuple[tuple[str, str], ...]) -> Options:
+    return _parsed(tuple(sorted(one for one in labels if one[0].startswith(PREFIX))))
 
 
 @functools.lru_cache(maxsize=1024)

@@ -57,6 +57,8 @@ def _is_binding(view: View, service: Service, task: Task, volume: ManagedVolume)
         return True
     if service.one_off is not None:  # its node was chosen at its creation, and may have an old copy by now
         return any(copy.at >= task.created_at for copy in other_copies.map_former(volume).values())
+    if not volume.copies and "restore" not in volume.results and managed.find_backup(view, volume.id):
+        return False  # only the default backup target has caused its record, which changes no placement
     # Until a task has written to the volume, only the record can keep it off an old copy.
     follows = slot_volumes.is_tracked(service) and slot_volumes.has_one_slot(service)
     return follows and not data_map.list_claimed(view, volume.id) and not managed.is_missing(view, volume)

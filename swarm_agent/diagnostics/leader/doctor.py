@@ -226,6 +226,7 @@ class Doctor:
                 self._on_node(change.old, change.new, row.id)
             elif type(row) in (Secret, StackPolicy):  # a route's password file may have changed
                 self._dirty.update(self._store.services.ids("http-host", ANY_HOST))
+                self._volumes_changed |= type(row) is StackPolicy  # it may list the default backup target
             elif type(row) in (ManagedVolume, VolumeClaim, Cluster):
                 self._volumes_changed = True
 

@@ -103,7 +103,7 @@ def _read_settings(given: ComposeFields) -> dict[str, str]:
 
 
 def complete_labels(specs: Mapping[str, ServiceSpec], backup: StackBackup | None) -> dict[str, ServiceSpec]:
-    """Give the target to services with other backup labels, which would be invalid without one."""
+    """Give the target to services with other backup labels, which would otherwise need a default."""
 
     def complete(spec: ServiceSpec) -> ServiceSpec:
         has_settings = any(label.startswith(f"{PREFIX}backup.") for label in spec.labels)

@@ -189,3 +189,36 @@ def test_node_that_is_declared_lost_is_replaced_by_the_backup(play):
         assert site.record("rows").results["restore"].restored
 
     play(story)
+
+
+@slow
+def test_unused_volume_of_the_same_name_does_not_bind_a_new_service(play):
+    async def story(site):
+        site.storages["w1"].write("rows", [-1.0])
+        await site.until(
+            "the report", lambda: any(n.description.volumes for n in site.cluster.store.nodes.all())
+        )
+        await set_default(site)
+        await create(site, "db", "rows", constraint="node.hostname==w2")
+        await wait_for_backup(site, "rows")
+        ((_, saved),) = site.backups["rows"]
+        assert (site.record("rows").hostname, -1.0 in saved) == ("w2", False)
+
+    play(story)
+
+
+@slow
+def test_crashed_task_restarts_while_the_storage_is_unreachable(play):
+    async def story(site):
+        await create(site, "db", "rows")
+        (host,) = site.list_writers()["rows"]
+        engine, tasks = site.cluster[host].engine, site.list_running()
+        site.storages[host].errors |= dict.fromkeys(("lookup", "backup"), "connection refused")
+        await set_default(site)
+        await site.until("the failure", lambda: (one := site.record("rows")) and one.results, 300)
+        engine.fail(*engine.running())
+        await site.until("the next task", lambda: site.list_running() - tasks)
+        assert site.list_writers()["rows"] == [host]
+        assert "connection refused" in " ".join(await site.list_findings())
+
+    play(story)

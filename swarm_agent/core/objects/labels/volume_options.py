@@ -138,7 +138,10 @@ def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, 
 
 def find_default_target(swarm_labels: Mapping[str, str] | None) -> str:
     """Return the name of the default backup target; "" if there is none."""
-    return next((name for name, settings in list_targets(swarm_labels).items() if DEFAULT in settings), "")
+    for label in swarm_labels or ():
+        if label.endswith(f".{DEFAULT}") and label.startswith(TARGET_PREFIX):
+            return label.removeprefix(TARGET_PREFIX).partition(".")[0]
+    return ""
 
 
 def describe_unknown_target(name: str, targets: Mapping[str, object]) -> str:

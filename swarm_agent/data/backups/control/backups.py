@@ -23,6 +23,7 @@ from swarm_agent.core.objects.labels.backup_scope import (
     is_path_volume,
     name_path_volume,
 )
+from swarm_agent.core.objects.labels.declarations import OPTIONS
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.shell_pipes import has_unchecked_pipe
 from swarm_agent.core.objects.labels.volume_options import (
@@ -59,13 +60,17 @@ from swarm_agent.data.backups.methods.methods import BackupMethod
 CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
+_LABELS = {f"swarm-agent.{key}" for key in OPTIONS if key.startswith("volume.backup.")} - {
+    PER_VOLUME,
+    READ_PATHS,
+}
 _METHOD = ("consistency", "database", "command", "restore-command")
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
 
 
 def has_labels(labels: Mapping[str, str]) -> bool:
     """Return whether a service's labels ask for backups. Those for single volumes or paths do not suffice."""
-    return any(one.startswith(f"{PREFIX}backup.") and one not in (PER_VOLUME, READ_PATHS) for one in labels)
+    return not _LABELS.isdisjoint(labels)
 
 
 def names_storage(labels: Mapping[str, str]) -> bool:
@@ -104,7 +109,7 @@ def build_policy(
     """
     own = labels = _override(service.spec.labels, settings) if settings else service.spec.labels
     name = own.get(TARGET_LABEL)
-    if has_labels(own) and not names_storage(own) and not (name := find_default(view, service, swarm_labels)):
+    if not names_storage(own) and has_labels(own) and not (name := find_default(view, service, swarm_labels)):
         raise InvalidSpec(
             f"label {TARGET_LABEL} or a repository is required for backups, because no default target "
             "applies to the service",
@@ -117,7 +122,7 @@ def build_policy(
         if name not in targets:
             error = InvalidSpec(describe_unknown_target(name, targets), "Labels")
             raise error.with_conflicts(Conflict("missing", "backup target", name))
-        given = ((key, value) for key, value in targets[name].items() if key not in (STATE_SECRET, DEFAULT))
+        given = [item for item in targets[name].items() if item[0] not in (STATE_SECRET, DEFAULT)]
         labels = {f"{PREFIX}backup.{key}": value for key, value in given} | dict(own)
         labels.pop(TARGET_LABEL, None)
     policy = options(labels).volume if f"{PREFIX}backup.secret" in labels else None

@@ -199,12 +199,12 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
         return store._replace(method=backup.consistency)
     writers = data_map.list_writers(view, name)
     users = ((service, mount), *((user.service, user.mounts[name]) for user in writers))
-    obstacle = managed.find_default_obstacle(view, name)
+    has_default = backups.has_default(view)
+    obstacle = managed.find_default_obstacle(view, name) if has_default else ""
     if not obstacle and any(backups.is_excluded(one, name, own) for one, own in users):
         return store._replace(is_excluded=True)
-    is_cache = not store.is_read_only and not any(slot_volumes.waits_for_data(*user) for user in users)
-    if is_cache and backups.has_default(view):
-        return store._replace(is_excluded=True)
+    if has_default and not store.is_read_only and not any(slot_volumes.waits_for_data(*one) for one in users):
+        return store._replace(is_excluded=True)  # a cache
     if is_remote or classify_mount(mount).digest:
         return store._replace(
             problem="it has a driver, driver options or shared storage: back it up by other means"

@@ -156,7 +156,7 @@ def test_default_target_gives_roles_restorable_backups(site, capsys, tmp_path):
         return specs, [lab.containers(f"shop_{name}") for name in ROLES]
 
     def list_backed_up():
-        volumes = lab[1].get("/swarm-agent/volumes")
+        volumes = [one for one in lab[1].get("/swarm-agent/volumes") if one["Name"].startswith("shop_")]
         done = [one["Name"] for one in volumes if one["LastBackup"] and not one["Operation"]]
         return len(done) == len(ROLES) and done
 

@@ -23,6 +23,7 @@ def test_slow_start_becomes_healthy_and_is_then_supervised():
         ours.poke()
         await started
         engine.states = [UNHEALTHY]
+        ours.poke()  # as the engine's event does
         with pytest.raises(TaskFailed) as failure:
             await asyncio.wait_for(ours.wait(), 60)
         assert failure.value.cause_code == Cause.UNHEALTHY

@@ -43,6 +43,7 @@ def make_node(role="worker", availability="active", state="ready", **more):
 
 def change_node(run, before, afterwards, **options):
     responses = {"GET /nodes": [[before]], "POST /nodes/n1/update": [None], "GET /nodes/n1": afterwards}
+    responses["GET /swarm-agent/drain-plan"] = [{"Down": []}]
     return run("swarm_node", {**responses, "GET /tasks": [[]]}, wait_timeout=0, **options)
 
 

@@ -2,7 +2,7 @@
 
 import argparse
 
-from tests.servers.lab import build_images
+from tests.servers.plain_databases import build_images
 from tests.servers.vpn import VpnLab, unpack_tools
 
 parser = argparse.ArgumentParser(prog="python -m tests.servers", allow_abbrev=False, description=__doc__)

@@ -5,15 +5,17 @@ import json
 import re
 import shlex
 from collections import Counter, defaultdict
+from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
 from devtools.hosts import registry
+from devtools.hosts.images import tutorial
 from devtools.hosts.images.recipes import POSTGRES
 from devtools.hosts.shell import Failure
 from devtools.hosts.swarm import Swarm, play
 from tests.faults.fault_lab import FaultLab, wait_until
-from tests.servers.lab import build_images
+from tests.servers import lab
 from tests.servers.observers import repeating
 from tests.vendors.runners import REGISTRY
 
@@ -29,6 +31,10 @@ class DatabaseServer(NamedTuple):
     host: int
     pid: int  # in the host's namespace
     directory: int  # its inode
+
+
+def build_images():
+    return [*lab.build_images(), *(one for one in tutorial.build() if one.name.startswith("prom/"))]
 
 
 def _build_environment(service):
@@ -89,11 +95,42 @@ class PlainDatabases:
             (folder / "ca.crt").write_bytes(hosts.ca.read_bytes())
         groups = json.loads(hosts.write_inventory(HOSTS, []).read_text(), object_hook=_keep_connection)
         self.inventory.write_text(json.dumps(groups, indent=1))
-        self._play("site.yml")
+        self.play("site.yml")
 
-    def _play(self, playbook):
-        done = play(self.inventory, playbook=playbook, timeout=1200)
-        assert done.code == 0, done.said[-5000:]
+    def play(self, playbook, *words, code=0):
+        done = play(self.inventory, *words, playbook=playbook, timeout=1200)
+        assert done.code == code, done.said[-5000:]
+        return done
+
+    def drain(self, *words, code=0):
+        done = self.play("playbooks/drain.yml", "--limit", self.hosts.name(OWNER), *words, code=code)
+        print(done.said, flush=True)
+        return done
+
+    def deploy_role(self):
+        """Run Redis and Prometheus."""
+        playbook = self.hosts.directory / "stores.yml"
+        role = {"role": str(Path(__file__).with_name("stores")), "vars": {"stores_registry": REGISTRY}}
+        plays = [{"hosts": self.hosts.name(MANAGER), "gather_facts": False, "roles": [role]}]
+        playbook.write_text(json.dumps(plays))
+        self.play(str(playbook))
+
+    def find_host(self, service):
+        (name,) = self.swarm.running(MANAGER, service)
+        return next(number for number in HOSTS if self.hosts.name(number) == name)
+
+    def call_redis(self, *words):
+        host = self.find_host("redis")
+        (container,) = self.swarm.docker(host, "ps", "--quiet", "--filter=name=redis").split()
+        return self.swarm.docker(host, "exec", container, "redis-cli", *words)
+
+    def list_samples(self):
+        """Return the times at which Prometheus has scraped itself; none while it starts."""
+        url = f"http://{self.hosts.address(MANAGER)}:9090/api/v1/query?query={quote('up[1h]')}"
+        with contextlib.suppress(Failure):
+            found = json.loads(self.hosts.ssh(MANAGER, f"curl -sf --max-time 5 {shlex.quote(url)}"))
+            return {at for series in found["data"]["result"] for at, _ in series["values"]}
+        return set()
 
     def docker(self, *words):
         return self.swarm.docker(MANAGER, *words)
@@ -108,7 +145,7 @@ class PlainDatabases:
         playbook = self.hosts.directory / "databases.yml"
         plays = [{"hosts": self.hosts.name(MANAGER), "gather_facts": False, "tasks": _TASKS}]
         playbook.write_text(json.dumps(plays))
-        self._play(str(playbook))
+        self.play(str(playbook))
         self.hosts.ssh(MANAGER, f"echo {shlex.quote(json.dumps(_STACK))} | docker stack deploy -c - stack")
 
     def power_off(self, number):

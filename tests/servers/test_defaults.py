@@ -3,7 +3,7 @@
 import pytest
 
 from tests.faults.fault_lab import wait_until
-from tests.servers.plain_databases import MANAGER, OWNER, SERVICES, SPARE, PlainDatabases
+from tests.servers.plain_databases import HOSTS, MANAGER, OWNER, SERVICES, SPARE, PlainDatabases
 
 pytestmark = [pytest.mark.host, pytest.mark.engine]
 
@@ -87,3 +87,34 @@ def test_server_waits_out_a_power_cut(site):
     finally:
         site.hosts.start(OWNER)
     check_rows(site)
+
+
+def test_drain_takes_the_data_along(site):
+    def list_equipped():
+        return [n for n in HOSTS if "volume_port" in site.hosts.ssh(n, "cat /etc/swarm-agent/agent.toml")]
+
+    services, move = (*SERVICES, "redis", "prometheus"), "--extra-vars=cluster_move_data=true"
+    for number in (MANAGER, SPARE):
+        site.set_availability(number, "pause")
+    site.deploy_role()
+    for number in (MANAGER, SPARE):
+        site.set_availability(number, "active")
+    assert site.call_redis("set", "cart", "3 books") == "OK"
+    samples = wait_until(site.list_samples, "a sample in Prometheus", 120)
+    tasks = [site.swarm.running(MANAGER, service) for service in services]
+
+    refused = site.drain(code=2)
+    assert all(f"{service}.1 would wait" in refused.said for service in services)
+    assert "cluster_accept_outage=true" in refused.said
+    site.drain(move, "--check")
+    assert ([site.swarm.running(MANAGER, service) for service in services], list_equipped()) == (tasks, [])
+
+    site.drain(move)
+    assert OWNER not in map(site.find_host, services)
+    assert site.swarm.nodes(MANAGER)[site.hosts.name(OWNER)]["Spec"]["Availability"] == "drain"
+    assert not site.drain(move).changed
+    site.play("site.yml")
+    assert list_equipped() == []
+    check_rows(site)
+    assert site.call_redis("get", "cart") == "3 books"
+    assert wait_until(site.list_samples, "a response of Prometheus", 120) >= samples

@@ -77,7 +77,7 @@ class Operator:
         self.run(f"docker service create --quiet --name trial {REGISTRY}/web:v1 && docker service rm trial")
 
     def drain(self):
-        self.run_playbook("drain.yml", "--limit", self.hosts.name(3))
+        self.run_playbook("drain.yml", "--limit", self.hosts.name(3), "-e", "cluster_accept_outage=true")
         self.run_playbook("drain.yml", "--limit", self.hosts.name(3), "-e", "cluster_availability=active")
 
     def upgrade(self, directory):

@@ -38,7 +38,8 @@ def test_drain_keeps_the_data_and_outlasts_site_and_prune(project, swarm, volume
     name = swarm.hosts.name(3)
     project.run_unchanged("drain", code=2)  # without --limit
     with serving(1, 2, 3):
-        assert f"volume {volume}" in " ".join(project.run("drain", limit=3).said.split())
+        accepted = project.run("drain", limit=3, cluster_accept_outage=True)
+        assert f"volume {volume}" in " ".join(accepted.said.split())
         assert (name in swarm.running(1, "echo"), swarm.running(1, "db")) == (False, {})
         project.run_unchanged("site", limit=3)
         assert get_node(swarm, 3)["Spec"]["Availability"] == "drain"

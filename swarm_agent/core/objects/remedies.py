@@ -157,7 +157,33 @@ class DropService(Remedy, frozen=True, tag="drop_service"):
         return f"first run `{shlex.join(('docker', 'service', 'rm', self.service))}`"
 
 
-AnyRemedy = SetOption | SetLabel | MountVolume | DropService
+class MoveData(Remedy, frozen=True, tag="move_data"):
+    """Take the data along in a drain. ``moves``: each volume, with the id of its target."""
+
+    moves: tuple[tuple[str, str], ...]
+
+    def describe(self, syntax: ClientSyntax) -> str:
+        if syntax.is_ansible:
+            return "run the playbook swarm.cluster.drain with --extra-vars cluster_move_data=true"
+        commands = (shlex.join(("swarmctl", "volume", "move", *move)) for move in self.moves)
+        return f"first run `{' && '.join(commands)}`"
+
+
+class AcceptOutage(Remedy, frozen=True, tag="accept_outage"):
+    """Drain these nodes although replicas stay down."""
+
+    nodes: tuple[str, ...]
+
+    def describe(self, syntax: ClientSyntax) -> str:
+        if syntax.is_ansible:
+            return "run the playbook swarm.cluster.drain with --extra-vars cluster_accept_outage=true"
+        commands = (
+            shlex.join(("docker", "node", "update", "--availability=drain", one)) for one in self.nodes
+        )
+        return f"run `{' && '.join(commands)}`"
+
+
+AnyRemedy = SetOption | SetLabel | MountVolume | DropService | MoveData | AcceptOutage
 FORCE = SetOption("force")
 PRUNE = SetOption("prune")
 

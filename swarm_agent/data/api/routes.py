@@ -9,6 +9,7 @@ from swarm_agent.core.objects.json_types import Json
 answers = ManagerModule("core.api.answers")
 departure_views = ManagerModule("data.departures.requests")
 departures = ManagerModule("data.api.departures")
+drains = ManagerModule("data.api.drains")
 one_off = ManagerModule("data.api.one_off")
 one_off_writes = ManagerModule("data.api.one_off_writes")
 removal_checks = ManagerModule("data.api.removal_checks")
@@ -72,6 +73,9 @@ ROUTES = (
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/data", removal_checks.check_data,
           "Get the data that a drain or a forced removal leaves on a node", removal_checks.NodeDataView,
           query=("leaving", "reachable", "drained")),
+    route(MANAGER, ADMIN, "GET /swarm-agent/drain-plan", drains.show_plan,
+          "Get the replicas that a drain would leave down, and the moves that prevent it",
+          drains.DrainPlanView, query=("nodes", "move", "equip")),
     route(MANAGER, ADMIN, "GET /swarm-agent/proxy-loss", removal_checks.check_proxies,
           "Check whether routes would lose their last proxy host", removal_checks.ProxyLossView,
           query=("leaving",)),

@@ -174,7 +174,7 @@ def show(
     return DeparturesView(
         changed=any(view.nodes.get(node.id) for node in changed),
         nodes=nodes,
-        transfers=[_show_transfer(transfer, hosts) for transfer in plan.transfers],
+        transfers=[show_transfer(transfer, hosts) for transfer in plan.transfers],
         obstacles=[] if is_uncertain else obstacles,
         notes=[note for one in plan.plans.values() for note in one.notes],
         losses=list(_show_losses(view, plan)),
@@ -213,7 +213,7 @@ def _show_loss(node: LostNode, loss: VolumeLoss, *, is_done: bool) -> LossView:
     )
 
 
-def _show_transfer(transfer: DataTransfer, hosts: dict[str, str]) -> TransferView:
+def show_transfer(transfer: DataTransfer, hosts: dict[str, str]) -> TransferView:
     return TransferView(
         method=transfer.method,
         volumes=list(transfer.volumes),

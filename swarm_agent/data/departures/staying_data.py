@@ -18,15 +18,15 @@ from swarm_agent.data.departures import data
 from swarm_agent.data.map import claims, data_map, managed, other_copies
 
 
-def list_drain_warnings(view: View, node: Node) -> list[str]:
-    """Return what stays on the node when its tasks leave."""
-    awaited, moving = _list_awaited(view, node), _list_moving(view, node)
+def list_drain_warnings(view: View, node: Node, moved: Collection[str] = ()) -> list[str]:
+    """Return what stays on the node when its tasks leave. ``moved``: the volumes that leave before."""
+    awaited, moving = list_awaited(view, node), _list_moving(view, node).union(moved)
     effects = (
         (awaited - moving, "Its tasks wait for this node, and do not start on another one."),
-        (_list_used(view, node) - awaited, "Tasks that move to another node start without it."),
+        (_list_used(view, node) - awaited - moving, "Tasks that move to another node start without it."),
     )
     host = node.description.hostname
-    return [f"This data stays on {host}: {_name_data(names)}. {effect}" for names, effect in effects if names]
+    return [f"This data stays on {host}: {name_data(names)}. {effect}" for names, effect in effects if names]
 
 
 def describe_refusal(
@@ -36,22 +36,22 @@ def describe_refusal(
     if lost_node(node) and not is_reachable:
         names, remedy = _list_pinned(view, node), "swarmctl doctor shows how to fail over or restore the data"
     else:
-        names = _list_awaited(view, node) - (set() if is_drained else _list_moving(view, node))
+        names = list_awaited(view, node) - (set() if is_drained else _list_moving(view, node))
         staying = [one for one in view.nodes.all() if one.id not in leaving and not one.departure]
         of_global = (name for name, _ in data.list_global_volumes(view, node, names))
         names.update(name for name in of_global if not any(has_copy(one, name) for one in staying))
         remedy = "Start its agent with the playbook swarm.cluster.site, and repeat the removal"
-    text = f"it has the only current copy of {_name_data(names)}." if names else ""
+    text = f"it has the only current copy of {name_data(names)}." if names else ""
     return f"{text} The node is down. {remedy}." if text and lost_node(node) else text
 
 
 def list_removal_warnings(view: View, node: Node) -> list[str]:
     """Return what a removal that is not refused gives up."""
-    host, awaited = node.description.hostname, _list_awaited(view, node)
+    host, awaited = node.description.hostname, list_awaited(view, node)
     if not lost_node(node):
         return list(data.list_left_behind(view, node, awaited | _list_used(view, node)))
     text = (
-        f"{host} is down, and has the only current copy of {_name_data(awaited)}. After its removal, the "
+        f"{host} is down, and has the only current copy of {name_data(awaited)}. After its removal, the "
         "tasks wait until the host joins again. swarmctl doctor shows how to continue without the data."
     )
     return [text] if awaited else []
@@ -76,7 +76,8 @@ def _list_pinned(view: View, node: Node) -> set[str]:
     return {volume.id for volume in managed.list_owned_by(view, [node.id])}
 
 
-def _list_awaited(view: View, node: Node) -> set[str]:
+def list_awaited(view: View, node: Node) -> set[str]:
+    """Return the volumes and host paths of rule 1."""
     names = _list_pinned(view, node)
     for claim in view.volume_claims.all():
         if claim.current.node_id == node.id and not claim.current.deleted:
@@ -93,7 +94,8 @@ def _list_moving(view: View, node: Node) -> set[str]:
     return {one.id for one in owned if (p := data_map.find_policy(view, one.id)) and p.on_drain == "move"}
 
 
-def _name_data(names: set[str]) -> str:
+def name_data(names: Collection[str]) -> str:
+    """Return a phrase such as "volume a, b and host path /c"."""
     paths = sorted(filter(is_directory, names))
-    kinds = (("volume", sorted(names.difference(paths))), ("host path", paths))
+    kinds = (("volume", sorted(set(names).difference(paths))), ("host path", paths))
     return " and ".join(f"{kind} {', '.join(found)}" for kind, found in kinds if found)

@@ -9,7 +9,7 @@ from swarm_agent.core.control.tasks import at_work, draining, get_mounts, lost_n
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL, is_proxy
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.departure_records import ABSENT
-from swarm_agent.core.objects.stored.records import Node, Service
+from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import View
 from swarm_agent.data.departures.data import join_names
 from swarm_agent.data.departures.model import DepartureObstacle, DepartureScope
@@ -83,24 +83,30 @@ def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
 def list_unplaceable(
     scope: DepartureScope, node: Node, moving: Container[str]
 ) -> Iterator[DepartureObstacle]:
-    """Yield the services without data whose tasks no staying node accepts: the drain would never end.
+    """Yield an obstacle for each service of ``find_unplaceable``."""
+    misfits: dict[str, str] = {}
+    for task, misfit in find_unplaceable(scope, node, moving):
+        misfits.setdefault(task.service_name, misfit)
+    for name, misfit in misfits.items():
+        text = f"no remaining node can run {name}: {misfit}. Change the service, or add a node"
+        yield DepartureObstacle(node.id, "no-node", text)
+
+
+def find_unplaceable(scope: DepartureScope, node: Node, moving: Container[str]) -> Iterator[tuple[Task, str]]:
+    """Yield the replicas without data that no staying node accepts, each with a reason.
 
     ``moving``: the volumes that the plan already covers.
     """
-    view, refused = scope.view, set()
+    view = scope.view
     if scope.leaving[node.id] != ABSENT or lost_node(node) or draining(node):
         return
     for task in sorted(view.tasks.by("node", node.id), key=lambda one: (one.service_name, one.slot)):
         service = view.services.get(task.service_id)
-        if service is None or service.id in refused or not defaults.is_replicated(service.spec):
+        if service is None or not defaults.is_replicated(service.spec):
             continue
         is_free = at_work(task) and not any(name in moving for name in get_mounts(view, task))
         if is_free and (misfit := _place(scope, service, task.slot)):
-            refused.add(service.id)
-            text = (
-                f"no remaining node can run {service.spec.name}: {misfit}. Change the service, or add a node"
-            )
-            yield DepartureObstacle(node.id, "no-node", text)
+            yield task, misfit
 
 
 def _place(scope: DepartureScope, service: Service, slot: int) -> str:
@@ -110,4 +116,4 @@ def _place(scope: DepartureScope, service: Service, slot: int) -> str:
         misfits.append(scope.bookings.place([(service, slot)], node))
         if not misfits[-1]:
             return ""
-    return next(iter(misfits), "none of them is active")
+    return next(iter(misfits), "no other node is active")

@@ -149,7 +149,9 @@ def test_answers_fit(tmp_path: Path) -> None:
                 continue
             name = next((name for word, name in names.items() if f"/{word}/" in path), "web")
             answer = await home.get(
-                path.replace("{id}", name) + "?status=1&verbose=1&insertDefaults=1&services=web,stuck"
+                path.replace("{id}", name)
+                + "?status=1&verbose=1&insertDefaults=1&services=web,stuck"
+                + f"&nodes={NODE_ID}" * path.endswith("/drain-plan")
             )
             assert fits(answer, method, path), f"{path} has nothing to show"
             asked += 1

@@ -5,11 +5,16 @@ site:
     description: Remove the last proxy host although services have routes, which then become unreachable.
     type: bool
     default: false
+  cluster_move_data: &move_data
+    description: Make C(swarm_agent_volumes) true by default in this run, so that the data of absent hosts can move.
+    type: bool
+    default: false
   cluster_timeout:
     description: Timeout for moving or restoring the data of absent and lost hosts, in seconds.
     type: int
     default: 3600
 scale:
+  cluster_move_data: *move_data
   cluster_remove_last_proxy: *remove_last_proxy
   cluster_remove:
     description: Host names or ids of nodes to drain and remove, separated by commas. They must not be in the inventory.
@@ -52,8 +57,20 @@ drain:
     type: str
     choices: [active, pause, drain]
     default: drain
+  cluster_move_data:
+    description: >-
+      First move the volumes that tasks would wait for. If a move fails, nothing is drained, and a second run
+      continues. Sources and targets that cannot move volumes yet get rsync and a restart of their agent, even outside
+      C(--limit), unless the inventory sets C(swarm_agent_volumes) to false. The next run of C(site.yml) applies the
+      inventory's setting again. Open TCP port 7948 between the hosts, unless C(swarm_agent_open_ports) does that.
+    type: bool
+    default: false
+  cluster_accept_outage:
+    description: Drain although replicas stay down. With C(cluster_move_data), the data that can move still does.
+    type: bool
+    default: false
   cluster_timeout:
-    description: Drain timeout for each node, in seconds.
+    description: Drain timeout for each node, in seconds. Each move has 3600 by default.
     type: int
     default: 600
 reboot:

@@ -7,6 +7,7 @@ action_groups:
     - swarm_config_info
     - swarm_departure
     - swarm_doctor_info
+    - swarm_drain
     - swarm_encryption_info
     - swarm_exec
     - swarm_host_info

@@ -22,6 +22,7 @@
   swarm.cluster.swarm_node:
     node: "{{ cluster_node.ID }}"
     availability: drain
+    accept_outage: true  # refill.yml ends it
     wait_timeout: "{{ cluster_timeout | default(600) }}"
   delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
   register: cluster_emptied

@@ -10,6 +10,7 @@ Json = dict[str, Any]
 
 # A stored spec has this label, and a constraint to that node id, if a maintenance before 0.2 was interrupted.
 PIN_LABEL = "swarm-agent-maintenance-pin"
+DRAIN_PLAN = "/swarm-agent/drain-plan"
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"  # so that an interrupted run can continue
 

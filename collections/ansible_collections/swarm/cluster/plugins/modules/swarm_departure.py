@@ -121,6 +121,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils._shared.client impor
 Json = dict[str, Any]
 # No joining host and no deployment removes these obstacles.
 FINAL_CODES = ("node-up", "node-down")
+TAKE_ALONG = (
+    "To install what moves need and take the data along, run the playbook swarm.cluster.site with "
+    "--extra-vars cluster_move_data=true, and without --limit."
+)
 CONTINUES = (
     "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, "
     "remove the hosts' swarm_node_state and run the playbook swarm.cluster.site"
@@ -251,6 +255,8 @@ def refuse(obstacles: list[Json]) -> None:
     lines = [obstacle["Text"] for obstacle in obstacles]
     if any(obstacle["Code"] == "node-down" for obstacle in obstacles):
         lines.append("If a host is off for good, set its swarm_node_state to lost.")
+    if any(obstacle["Code"] == "no-tool" for obstacle in obstacles):
+        lines.append(TAKE_ALONG)
     raise ApiError("\n".join(["no node was removed:", *lines]))
 
 

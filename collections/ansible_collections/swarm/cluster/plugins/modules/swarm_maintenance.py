@@ -214,6 +214,11 @@ class MaintenanceModule:
         except ApiError as error:
             return [f"The data cannot move: {error}"]
         texts = [one["Text"] for one in plan["Obstacles"]]
+        if any(one["Code"] == "no-tool" for one in plan["Obstacles"]):
+            texts.append(
+                "To take the data along, first run the playbook swarm.cluster.drain with --extra-vars "
+                "cluster_move_data=true, while the inventory lists the host."
+            )
         return texts or [f"To keep the data, run: swarmctl node remove {self.node_id}"]
 
     def select_stateful(self, services: list[Json]) -> list[Json]:

@@ -43,6 +43,13 @@ options:
       - V(active) accepts new tasks, V(pause) accepts none, and V(drain) also moves existing tasks to other nodes.
     type: str
     choices: [active, pause, drain]
+  accept_outage:
+    description:
+      - Do not warn of the replicas that a drain leaves down, such as those that wait for their data.
+      - The playbook C(swarm.cluster.drain) can take that data along.
+    type: bool
+    default: false
+    version_added: 0.14.0
   labels:
     description:
       - Labels of the node.
@@ -186,13 +193,31 @@ class NodeModule:
         }
         if changed:
             query = {"version": node["Version"]["Index"], **({"force": "1"} if self.params["force"] else {})}
+            is_drain = after["Availability"] == "drain" != before["Availability"]
+            outage = self.describe_outage(node) if is_drain and not self.params["accept_outage"] else ""
             self.client.change("POST", "/nodes/%s/update" % node["ID"], query, after)
+            if outage:
+                self.module.warn(outage)
         if self.params["wait"] and not self.module.check_mode:
             result["node"], awaited = self.settle(node["ID"], changed, result)
             if awaited:
                 said = "swarm_node: node %s: timed out (wait_timeout) waiting until %s" % (node["Description"]["Hostname"], awaited)
                 self.module.fail_json(**dict(result, msg=said, awaited=awaited))
         return result
+
+    def describe_outage(self, node):
+        """The warning about replicas that a drain leaves down, or "". An error does not prevent the drain."""
+        host = node["Description"]["Hostname"]
+        try:
+            plan = self.client.get(_maintenance.DRAIN_PLAN, {"nodes": node["ID"]})
+        except _client.ApiError as error:
+            return "Could not check whether the drain of %s leaves replicas down: %s" % (host, error)
+        if not plan["Down"]:
+            return ""
+        text = "The drain of %s leaves replicas down: %s." % (host, "; ".join(one["Text"] for one in plan["Down"]))
+        if any(one["Action"] == "move_data" for one in plan["Remedies"]):
+            text += " To take the data along, run the playbook swarm.cluster.drain with --extra-vars cluster_move_data=true."
+        return text
 
     def settle(self, node_id, changed, result):
         """The node, and what is still awaited when the time has run out; None if nothing is."""
@@ -244,6 +269,7 @@ def main():
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
         role={"type": "str", "choices": ["manager", "worker"]},
         availability={"type": "str", "choices": ["active", "pause", "drain"]},
+        accept_outage={"type": "bool", "default": False},
         labels={"type": "dict"},
         labels_mode={"type": "str", "choices": ["merge", "replace"], "default": "merge"},
         keep_labels={"type": "list", "elements": "str", "default": []},

@@ -100,7 +100,9 @@ class VariableCheck:
         for host in node_states.select_hosts(self._templar, self._variables, self._managers)[:1]:
             with contextlib.suppress(AnsibleError, TypeError):
                 targets = self._evaluate(host, "swarm_backup_targets")
-                return derive_implied(targets, self._evaluate(host, "swarm_identities"))
+                implied = derive_implied(targets, self._evaluate(host, "swarm_identities"))
+                implied[_VOLUMES] |= boolean(self._evaluate(host, "cluster_move_data"), strict=False)
+                return implied
         return {}
 
     def _list_contradictions(self, implied: Variables) -> list[str]:
@@ -117,8 +119,8 @@ class VariableCheck:
             boolean(one, strict=False) for one in list_values(self._members, _VOLUMES)
         ):
             found.append(
-                f"swarm_backup_targets needs {_VOLUMES}, which is false on all hosts: "
-                "remove that variable, or the targets"
+                f"swarm_backup_targets needs {_VOLUMES}, which is false on all hosts, and so does "
+                "cluster_move_data: remove that variable, or what needs it"
             )
         if implied.get(_ACCOUNT) and not any(list_values(self._managers, _ACCOUNT)):
             found.append(

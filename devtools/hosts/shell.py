@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import time
@@ -16,10 +17,16 @@ def say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
+def stretch(seconds: float) -> float:
+    """Lengthen a limit by the number of processes that compete for each core, to at most five times."""
+    return seconds * min(5, max(1, os.getloadavg()[0] / (os.cpu_count() or 1)))
+
+
 def run(
     argv: Sequence[str], *, env: Mapping[str, str] | None = None, check: bool = True, timeout: float = 300
 ) -> subprocess.CompletedProcess[str]:
     """Run a command to its end; a failure carries its command and its last words."""
+    timeout = stretch(timeout)
     try:
         done = subprocess.run(
             list(argv),
@@ -46,8 +53,8 @@ def wait_for(what: str, condition: Callable[[], object], *, timeout: float, ever
     spoken = start
     while not condition():
         now = time.monotonic()
-        if now - start > timeout:
-            raise Failure(f"waited {timeout:.0f} s in vain for {what}")
+        if now - start > stretch(timeout):
+            raise Failure(f"waited {now - start:.0f} s in vain for {what}")
         if now - spoken >= 4:
             say(f"  ... waiting for {what} ({now - start:.0f} s)")
             spoken = now

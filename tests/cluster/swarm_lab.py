@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from devtools.hosts.images import Image
+from devtools.hosts.shell import stretch
 from swarm_agent.core.network.kernel.wireguard import kernel_has_it
 from tests.cluster.cpu_groups import move
 from tests.cluster.network.daemon_side import engine_request
@@ -92,7 +93,7 @@ class SwarmHost(Host):
         if self.agent is not None:
             # the process we hold is nsenter, which becomes the agent by exec
             self.agent.send_signal(number)
-            self.agent.wait(timeout=30)
+            self.agent.wait(timeout=stretch(30))
             self.agent = None
 
     def call_api(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
@@ -132,7 +133,7 @@ class SwarmHost(Host):
         command = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.socket, *words)
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
         return subprocess.run(
-            command, env=environment, capture_output=True, text=True, timeout=300, check=False
+            command, env=environment, capture_output=True, text=True, timeout=stretch(300), check=False
         )
 
     def close(self) -> None:

@@ -6,13 +6,14 @@ import subprocess
 
 import pytest
 
+from devtools.hosts.shell import stretch
 from tests.cluster.network.lab import run, until
 from tests.cluster.swarm_lab import SHELL, swarm_lab
 from tests.lib.own_roots import own_root
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-faults")]
 
-LIFE = datetime.timedelta(seconds=40)
+LIFE_S = 40  # the rotation to the root must end within it
 WRITER = ("sh", "-c", "echo started >> /data/starts; sleep 9999")
 
 
@@ -56,14 +57,15 @@ def list_codes(host):
 
 def test_expired_root_has_a_way_back(lab, tmp_path):
     cert, key, renewed = (tmp_path / name for name in ("ca.crt", "ca.key", "renewed.crt"))
-    ends = datetime.datetime.now(datetime.UTC) + LIFE
+    life = datetime.timedelta(seconds=stretch(LIFE_S))
+    ends = datetime.datetime.now(datetime.UTC) + life
     for path, text in zip((cert, key), own_root(ends=ends, name="Example"), strict=True):
         path.write_text(text)
     lab[1].swarm("swarm", "ca", "--rotate", "--ca-cert", str(cert), "--ca-key", str(key))
     assert "ROOT_CA_EXPIRING" in list_codes(lab[1])
     nodes, starts = set(lab.nodes(1)), read_starts(lab)
 
-    until(lambda: datetime.datetime.now(datetime.UTC) > ends, "the root's end", LIFE.seconds)
+    until(lambda: datetime.datetime.now(datetime.UTC) > ends, "the root's end", life.total_seconds())
     for host in lab.hosts.values():  # open connections outlast the root
         host.kill_agent()
     for number in (1, 2):  # the worker misses the change

@@ -4,7 +4,7 @@ import re
 import time
 from typing import NamedTuple
 
-from devtools.hosts.shell import Failure
+from devtools.hosts.shell import Failure, stretch
 
 TIMEOUT_S = 180
 
@@ -39,7 +39,7 @@ class Inbox:
         self._wait_for_line(fault.alert.codes, subject, resolved=True)
 
     def _wait_for_line(self, codes, subject, resolved):
-        deadline = time.monotonic() + TIMEOUT_S
+        deadline = time.monotonic() + stretch(TIMEOUT_S)
         while time.monotonic() < deadline:
             lines = [line for line in self.list_lines(resolved=resolved) if subject in line]
             if found := next((line for line in lines if line.split()[0] in codes.split()), None):

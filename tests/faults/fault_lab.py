@@ -16,10 +16,9 @@ from typing import NamedTuple
 from devtools.hosts import engine
 from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.image import Kind
-from devtools.hosts.shell import Failure, run
+from devtools.hosts.shell import Failure, run, stretch
 from devtools.hosts.swarm import SOCKET, play
 from tests.cluster.network.daemon_side import engine_request
-from tests.cluster.network.lab import stretch
 
 KINDS = {1: "bookworm", 2: "engine26", 3: "engine28", 4: "engine28-containerd"}
 MANAGERS, CLONE, POOL_HOST = (1, 2, 3), 5, 1

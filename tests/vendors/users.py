@@ -3,9 +3,11 @@
 import json
 import time
 
+from devtools.hosts.shell import stretch
+
 
 def wait_for_value(read, expected, seconds=240):
-    deadline = time.monotonic() + seconds
+    deadline = time.monotonic() + stretch(seconds)
     while (actual := read()) != expected and time.monotonic() < deadline:
         time.sleep(2)
     assert actual == expected

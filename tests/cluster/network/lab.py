@@ -30,6 +30,7 @@ from typing import Any
 import msgspec
 
 from devtools.hosts import limits, releases
+from devtools.hosts.shell import stretch
 from swarm_agent.core.network.dns import resolvconf
 from swarm_agent.core.network.kernel.wireguard import public_key
 from swarm_agent.core.network.model.contract import (
@@ -61,11 +62,6 @@ RESOLV_CONFS = {
 """What hosts have in ``/etc/resolv.conf``; those of the lab differ, as the hosts of a cluster may."""
 _USUAL = ("plain", "ndots:0", "ndots:5", "edns0")
 IMAGE = "swnet-task"
-
-
-def stretch(seconds: float) -> float:
-    """Lengthen a limit by the number of processes that compete for each core, to at most five times."""
-    return seconds * min(5, max(1, os.getloadavg()[0] / (len(os.sched_getaffinity(0)))))
 
 
 def until(condition: Callable[[], Any], what: str, seconds: float = 20.0) -> Any:
@@ -297,7 +293,7 @@ class Host:
     def stop_engine(self, number: int = signal.SIGTERM) -> None:
         if self.engine is not None:
             self.engine.send_signal(number)
-            self.engine.wait(timeout=60)
+            self.engine.wait(timeout=stretch(60))
             self.engine = None
 
     def api(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from devtools.hosts import releases
 from devtools.hosts.images import projects
+from devtools.hosts.shell import stretch
 from tests.cluster.network.lab import Space, _wire, until
 
 SAMPLES = Path(__file__).with_name("samples")
@@ -44,7 +45,7 @@ def reboot(lab, number, witness):
     """Shut a host down until it counts as down, and start it with new namespaces and a new /run."""
     host, node, router = lab[number], lab.node_id(number), lab._router
     host.agent.send_signal(signal.SIGTERM)
-    host.agent.wait(timeout=180)
+    host.agent.wait(timeout=stretch(180))
     assert not host.docker("ps", "-q")
     host.stop_engine()
     host.kill_netd(signal.SIGTERM)
@@ -99,7 +100,7 @@ class SampleProject:
         return self.laptop.host.space.run("curl", "-sf", "--noproxy", "*", "-m", "20", url, check=False)
 
     def wait_for_page(self, text):
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + stretch(120)
         while text not in (page := self.request()) and time.monotonic() < deadline:
             time.sleep(1)
         assert text in page, f"{self.name} serves {page!r}, without {text!r}"

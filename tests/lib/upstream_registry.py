@@ -17,7 +17,7 @@ def fill(folder, *images):
             (folder / digest).write_bytes(data)
 
 
-def publish(folder, tag, *images, layer_type="application/vnd.oci.image.layer.v1.tar+gzip"):
+def publish(folder, tag, *images, layer_type="application/vnd.oci.image.layer.v1.tar+gzip", compress=None):
     """Serve ``MadeImage`` objects as one index with compressed layers, and return its digest."""
 
     def add(data, kind):
@@ -25,12 +25,13 @@ def publish(folder, tag, *images, layer_type="application/vnd.oci.image.layer.v1
         (folder / digest).write_bytes(data)
         return {"mediaType": kind, "digest": digest, "size": len(data)}
 
+    compress = compress or (lambda data: gzip.compress(data, 6, mtime=0))
     folder.mkdir(exist_ok=True)
     children = []
     for image in images:
         manifest = json.loads(image.root)
         add(image.blobs[manifest["config"]["digest"]], "")
-        layers = [gzip.compress(image.blobs[one["digest"]], 6, mtime=0) for one in manifest["layers"]]
+        layers = [compress(image.blobs[one["digest"]]) for one in manifest["layers"]]
         manifest["layers"] = [add(layer, layer_type) for layer in layers]
         child = add(json.dumps(manifest).encode(), manifest["mediaType"])
         children.append(child | {"platform": image.platform})

@@ -5,21 +5,38 @@ from __future__ import annotations
 import bz2
 import contextlib
 import gzip
+import importlib
 import io
 import lzma
 import os
 import subprocess
 import tempfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import IO, Any, NamedTuple
 
 from swarm_agent.images.builds.errors import ImageError
 
 IMAGE_BYTES = 20 << 30  # as in objects.limits, which needs more than the standard library
+MAGIC_BYTES = 6
 _BUFFER_BYTES = 1 << 20
 _ZSTD = b"\x28\xb5\x2f\xfd"
 _OPENERS: dict[bytes, Any] = {b"\x1f\x8b\x08": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh9": bz2.open}
+DAMAGED: tuple[type[Exception], ...] = (zlib.error, lzma.LZMAError)
+"""What the decompressors raise, besides EOFError and OSError."""
+
+try:
+    _zstd = importlib.import_module("compression.zstd")
+except ImportError:  # before Python 3.14, or built without libzstd
+    HAS_ZSTD = False
+else:
+    HAS_ZSTD, _OPENERS[_ZSTD] = True, _zstd.open
+    DAMAGED += (_zstd.ZstdError,)
+
+
+def find_opener(start: bytes) -> Callable[[Any], IO[bytes]] | None:
+    """Return the function that decompresses a file with these first bytes, if this Python has one."""
+    return next((opener for magic, opener in _OPENERS.items() if start.startswith(magic)), None)
 
 
 class FileRange(NamedTuple):
@@ -31,7 +48,7 @@ class FileRange(NamedTuple):
         return os.pread(self.file.fileno(), max(0, min(count, self.size - offset)), self.start + offset)
 
     def is_compressed(self) -> bool:
-        return self.read(0, 6).startswith((_ZSTD, *_OPENERS))
+        return self.read(0, MAGIC_BYTES).startswith((_ZSTD, *_OPENERS))
 
 
 class _RangeReader(io.RawIOBase):
@@ -84,16 +101,15 @@ class Scratch(contextlib.ExitStack):
                 return self.copy(stream, what)
         except EOFError as err:
             raise ImageError(f"{what} is incomplete: its compressed data ends early") from err
-        except (OSError, zlib.error, lzma.LZMAError) as err:
+        except (OSError, *DAMAGED) as err:
             raise ImageError(f"{what} is damaged: {err}") from err
 
     @contextlib.contextmanager
     def _open(self, source: FileRange, what: str) -> Iterator[IO[bytes]]:
-        for magic, opener in _OPENERS.items():
-            if source.read(0, len(magic)) == magic:
-                with opener(_RangeReader(source)) as stream:
-                    yield stream
-                return
+        if opener := find_opener(source.read(0, MAGIC_BYTES)):
+            with opener(_RangeReader(source)) as stream:
+                yield stream
+            return
         compressed = self.copy(_RangeReader(source), what).file
         compressed.seek(0)
         try:

@@ -7,14 +7,12 @@ mirrors, proxies, certificates and insecure registries.
 from __future__ import annotations
 
 import asyncio
-import gzip
 import http.client
 import io
 import ssl
 import time
 import urllib.error
 import urllib.request
-import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -30,6 +28,7 @@ from swarm_agent.core.objects.registries import HUB, repository
 from swarm_agent.core.system.threads import run_detached
 from swarm_agent.core.system.web_clients import USER_AGENT, create_client_context
 from swarm_agent.images import manifests
+from swarm_agent.images.builds import blobs
 from swarm_agent.images.builds.manifests import compute_digest
 from swarm_agent.images.upstream import selection, skopeo
 from swarm_agent.images.upstream.no_proxy import bypasses_proxy
@@ -145,8 +144,9 @@ async def open_image(
 
 
 def is_readable(layer: manifests.OciDescriptor) -> bool:
-    """Return whether ``read_layer`` can decompress a layer. Python has no zstd."""
-    return (layer.media_type or "gzip").endswith(("gzip", ".tar"))
+    """Return whether ``read_layer`` can decompress a layer."""
+    kind = layer.media_type or "gzip"
+    return kind.endswith(("gzip", ".tar")) or (blobs.HAS_ZSTD and kind.endswith("zstd"))
 
 
 def _explain(err: Exception) -> SwarmError:
@@ -186,7 +186,7 @@ class RegistryRepository:
         try:
             async with asyncio.timeout(timeout_s):
                 return await run_detached(work, "registry client")
-        except (EOFError, zlib.error, *_FAILURES) as err:
+        except (EOFError, *blobs.DAMAGED, *_FAILURES) as err:
             raise _explain(err) from err
 
     def _read(self, reference: str, platforms: selection.Platforms) -> list[RegistryImage]:
@@ -203,7 +203,8 @@ class RegistryRepository:
     def _read_layer(self, layer: manifests.OciDescriptor) -> Iterator[bytes]:
         with self._request("blobs", layer.digest) as response:
             body = io.BufferedReader(_Body(response, self._measure_time_left))
-            stream = gzip.GzipFile(fileobj=body) if body.peek(2).startswith(b"\x1f\x8b") else body
+            opener = blobs.find_opener(body.peek(blobs.MAGIC_BYTES))
+            stream = opener(body) if opener else body
             while data := stream.read(STEP_BYTES):
                 yield data
 

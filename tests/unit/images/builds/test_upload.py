@@ -89,12 +89,24 @@ def test_only_the_changed_layer_is_uploaded(layout):
 
 
 @pytest.mark.skipif(not shutil.which("zstd"), reason="not applicable without zstd")
-def test_zstd_archive():
+def test_zstd_archive_without_the_library(monkeypatch):
+    monkeypatch.delitem(blobs._OPENERS, blobs._ZSTD, raising=False)
     plain = make_tar(members("oci"))
     packed = subprocess.run(["zstd", "-c"], input=plain, capture_output=True, check=True).stdout
     assert push(MemoryStore(), packed) == push(MemoryStore(), plain)
     with pytest.raises(ImageError, match="zstd cannot decompress"):
         push(MemoryStore(), packed[:-100])
+
+
+def test_zstd_archive_needs_no_program_with_the_library(monkeypatch):
+    zstd = pytest.importorskip("compression.zstd", reason="not applicable before Python 3.14")
+    monkeypatch.setenv("PATH", "")
+    plain = make_tar(members("oci"))
+    packed = zstd.compress(plain)
+    assert push(MemoryStore(), packed) == push(MemoryStore(), plain)
+    for damaged, problem in ((packed[:-100], "is incomplete"), (packed[:4] + b"\xff" * 100, "is damaged")):
+        with pytest.raises(ImageError, match=problem):
+            push(MemoryStore(), damaged)
 
 
 def test_only_compressible_pieces_are_compressed_for_a_remote_manager():

@@ -12,7 +12,7 @@ import pytest
 from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.core.objects.stored.records import Login
-from swarm_agent.images.builds import bases
+from swarm_agent.images.builds import bases, blobs
 from swarm_agent.images.builds.archive import SavedImage
 from swarm_agent.images.builds.bases import BaseImage
 from swarm_agent.images.builds.blobs import Scratch
@@ -129,13 +129,32 @@ def test_moved_tag_delivers_the_common_layers(run, registry):
     ("tag", "cause"),
     [("absent", "404"), ("other", "differ from those of the build"), ("zstd", "zstd are not supported")],
 )
-def test_unusable_image_is_uploaded(run, registry, tag, cause):
+def test_unusable_image_is_uploaded(run, registry, tag, cause, monkeypatch):
+    monkeypatch.setattr(blobs, "HAS_ZSTD", False)
+
     def story(laptop):
         upstream_registry.publish(registry.folder, "other", MadeImage(b"newer"))
         upstream_registry.publish(registry.folder, "zstd", MadeImage(LOWER, UPPER), layer_type="tar+zstd")
         laptop.deploy(f"{registry.name}:{tag}")
         assert cause in laptop.notes
         assert "uploaded 3 of 3 layers" in laptop.notes
+
+    run(story)
+
+
+@pytest.mark.parametrize("damage", ["none", "cut", "garbage"])
+def test_zstd_layers_are_fetched_unless_they_are_damaged(run, registry, damage):
+    zstd = pytest.importorskip("compression.zstd", reason="not applicable before Python 3.14")
+
+    def compress(data):  # in two frames with a skippable one between them, like zstd:chunked
+        whole = zstd.compress(data[:1000]) + b"\x50\x2a\x4d\x18\1\0\0\0x" + zstd.compress(data[1000:])
+        return {"none": whole, "cut": whole[:-100], "garbage": whole[:4] + b"\xff" * 100}[damage]
+
+    def story(laptop):
+        image = MadeImage(LOWER, UPPER)
+        upstream_registry.publish(registry.folder, "zstd", image, layer_type="tar+zstd", compress=compress)
+        laptop.deploy(f"{registry.name}:zstd")
+        assert f"uploaded {1 if damage == 'none' else 3} of 3 layers" in laptop.notes
 
     run(story)
 

@@ -2,9 +2,21 @@
 
 from __future__ import annotations
 
+# These wait for ``run_program``, which makes their own imports lazy too.
+__lazy_modules__ = (
+    "swarm_agent.cli.client",
+    "swarm_agent.cli.help",
+    "swarm_agent.cli.projects.short_names",
+    "swarm_agent.cli.projects.swarm_choice",
+    "swarm_agent.cli.terminal",
+    "swarm_agent.shared.api_errors",
+    "swarm_agent.shared.client.requests",
+)
+
 import argparse
 import codecs
 import contextlib
+import gc
 import importlib
 import io
 import os
@@ -63,9 +75,11 @@ _MODULES = {
 # Importing all modules takes longer than several round trips, so a command imports only its own.
 _MODULE_OF = {command: module for module, commands in _MODULES.items() for command in commands.split()}
 _DEPLOY_MODULE = "stacks.deploy_commands"  # the part of stacks.commands that a deployment needs
+_PS_MODULE = "stacks.status"  # likewise for ps
 # Their usage omits --version.
-_DAILY_MODULES = (_DEPLOY_MODULE, "stacks.commands", "tasks", "one_off", "copying.command")
+_DAILY_MODULES = (_DEPLOY_MODULE, _PS_MODULE, "stacks.commands", "tasks", "one_off", "copying.command")
 _ANY_RELEASE = ("status", "versions", "backup")  # what an operator needs before an upgrade
+_GC_THRESHOLD = 100_000  # objects; a short command then never collects
 _MANUAL_TOPIC = re.compile(r"[A-Z]+|\w+_\w+|.+\.md(#.*)?")  # a finding's code or a page, but no command
 
 
@@ -146,7 +160,13 @@ def arguments_parser(command_name: str = "", verb: str = "") -> CommandParser:
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
     is_deploying = command_name == "deploy" or (command_name == "stack" and verb in ("deploy", "plan"))
-    module = _DEPLOY_MODULE if is_deploying else _MODULE_OF.get(command_name)
+    module = (
+        _DEPLOY_MODULE
+        if is_deploying
+        else _PS_MODULE
+        if command_name == "ps"
+        else _MODULE_OF.get(command_name)
+    )
     if module not in _DAILY_MODULES:
         parser.add_argument(
             "--version",
@@ -204,6 +224,24 @@ def _configure_output() -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="swarmctl")
+
+
+def run_program() -> None:
+    """Run ``main`` with settings for the whole process, which shorten its start and its exit."""
+    gc.set_threshold(_GC_THRESHOLD)
+    if sys.version_info >= (3, 15):
+        sys.set_lazy_imports_filter(_may_import_lazily)
+        sys.set_lazy_imports("all")
+    try:
+        main()
+    finally:
+        gc.freeze()  # or Python would search all objects for cycles while it exits
+
+
+def _may_import_lazily(importer: str | None, *_: object) -> bool:
+    """Other libraries may rely on the side effects of their imports."""
+    package = (importer or "").partition(".")[0]
+    return package in ("swarm_agent", "rich") or package in sys.stdlib_module_names
 
 
 def main(argv: list[str] | None = None) -> None:

@@ -1,5 +1,5 @@
 """``python -m swarm_agent.cli``."""
 
-from swarm_agent.cli import main
+from swarm_agent.cli import run_program
 
-main()
+run_program()

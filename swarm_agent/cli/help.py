@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 import difflib
 import re
-import shutil
 import sys
 import textwrap
 from collections.abc import Iterator, Sequence
 from typing import Any, NoReturn
 
 from swarm_agent.cli.command_notes import NOTES
+from swarm_agent.cli.terminal import measure_width
 
 GROUPS = {
     "Project": "init use deploy ps restart stop start scale stack",
@@ -93,13 +93,20 @@ EXAMPLES = {
 }
 
 
+class _Formatter(argparse.HelpFormatter):
+    """argparse would import shutil and four compression libraries for the width, also without any help."""
+
+    def __init__(self, prog: str) -> None:
+        super().__init__(prog, width=(measure_width(sys.stdout) if sys.stdout else 80) - 2)
+
+
 class CommandParser(argparse.ArgumentParser):
     """Adds examples to a command's help and hints to its errors, and lists commands on two levels."""
 
     words: Sequence[str] = ()  # the arguments of this parser, without the options that choose the agent
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
+        super().__init__(*args, **kwargs | {"formatter_class": _Formatter})
         self.color = False  # Python 3.14 would colour the heading that format_help looks for
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
@@ -203,7 +210,7 @@ class CommandParser(argparse.ArgumentParser):
     def _format_commands(self, names: str) -> list[str]:
         (commands,) = (action for action in self._actions if isinstance(action, argparse._SubParsersAction))
         summaries = {row.dest: row.help for row in commands._choices_actions}
-        width = max(40, shutil.get_terminal_size().columns - 2)
+        width = max(40, measure_width(sys.stdout) - 2)
         rows = (f"  {name:12} {summaries[name]}" for name in names.split())
         return [line for row in rows for line in textwrap.wrap(row, width, subsequent_indent=" " * 15)]
 
@@ -215,7 +222,7 @@ def _wrap_pointer(text: str) -> str:
 def _wrap_note(text: str) -> str:
     """Wrap a paragraph or a list item for the terminal, without Markdown's code marks."""
     is_item = text.startswith("- ")
-    width = max(40, shutil.get_terminal_size().columns - 2)
+    width = max(40, measure_width(sys.stdout) - 2)
     lines = textwrap.fill(
         text.replace("`", ""), width, subsequent_indent="  " * is_item, break_on_hyphens=False
     )

@@ -39,3 +39,9 @@ def add_engine_option(command: argparse.ArgumentParser) -> None:
         help="the Docker context or URL of the engine that has or builds the images (default: your local "
         "engine, even if DOCKER_HOST or the current context names a swarm)",
     )
+
+
+def add_stack_option(command: argparse.ArgumentParser) -> None:
+    command.add_argument(
+        "-p", "--stack", default="", metavar="STACK", help="name of the stack (default: that of the project)"
+    )

@@ -23,7 +23,7 @@ _PROGRAM = r"[(`]?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|s
 _PROSE = r"a|an|and|as|for|has|if|in|is|on|or|that|the|to|which|with|would|asked|says|shows|names|uses"
 _SHELL_WORD = r"""(?:[\w.-]+=)*'[^']*'(?:"'"'[^']*')*\S*"""  # as shlex.quote writes it
 _COMMAND = rf"{_PROGRAM}(?:(?<![,;:.)`]) (?!(?:{_PROSE}) |\()(?:{_SHELL_WORD}|\S+))+"
-_WORD = re.compile(rf"\s*(?:{_COMMAND}|(?:-[\w-]+ |(?='swarm-agent\.)){_SHELL_WORD}|\S+)")
+_WORD = rf"\s*(?:{_COMMAND}|(?:-[\w-]+ |(?='swarm-agent\.)){_SHELL_WORD}|\S+)"  # slow to compile
 _live_rows: WeakSet[LiveRows] = WeakSet()
 
 
@@ -79,7 +79,7 @@ def break_lines(text: str, width: int, indent: str = "") -> str:
             lines.append(line)
             continue
         margin = line[: len(line) - len(line.lstrip())] + indent
-        first, *words = _WORD.findall(line.rstrip()) or [line]
+        first, *words = re.findall(_WORD, line.rstrip()) or [line]
         lines.append(first)
         for word in words:
             fits_nowhere = len(margin + word.lstrip()) > width and " " not in word.lstrip()  # as a long path
@@ -128,13 +128,9 @@ def guard_terminal() -> Iterator[None]:
 
     Pipes are guarded too, because a pager, ``grep`` or a CI log passes the text on to a terminal.
     """
-    with contextlib.ExitStack() as stack:
-        if sys.stdout is not None:
-            output = cast("TextIO", _EscapingStream(sys.stdout, wraps=False))
-            stack.enter_context(contextlib.redirect_stdout(output))
-        if sys.stderr is not None:
-            errors = cast("TextIO", _EscapingStream(sys.stderr, wraps=sys.stderr.isatty()))
-            stack.enter_context(contextlib.redirect_stderr(errors))
+    output = sys.stdout and cast("TextIO", _EscapingStream(sys.stdout, wraps=False))
+    errors = sys.stderr and cast("TextIO", _EscapingStream(sys.stderr, wraps=sys.stderr.isatty()))
+    with contextlib.redirect_stdout(output), contextlib.redirect_stderr(errors):  # ExitStack loads inspect
         yield
 
 

@@ -3,7 +3,7 @@
 It counts function calls in a simulated swarm of 2, 8 and 26 services with stacks, volumes, routes and ports.
 The paths are idling, lists, dashboard pages, creates, updates, a change of a node's label, and task starts.
 All but the last are counted again while no task can run. It also counts the modules that a worker and
-``swarmctl status`` import.
+three commands of ``swarmctl`` import.
 
 1. A figure may rise by at most 5% above its record. A fall passes, but leaves room for a regression until
    it is recorded. The figures are those of Python 3.15; other versions check only rule 2, and cannot record.

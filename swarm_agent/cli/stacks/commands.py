@@ -7,12 +7,12 @@ from typing import Any
 
 from swarm_agent.cli.client import add_command
 from swarm_agent.cli.shared_options import add_force, add_show_values, add_waiting_options
-from swarm_agent.cli.stacks import backups, controls, deploy_commands, moves, removal
+from swarm_agent.cli.stacks import backups, controls, deploy_commands, moves, removal, status
 from swarm_agent.cli.stacks.deployment import rollback
 from swarm_agent.cli.stacks.drift import diff, export
 from swarm_agent.cli.stacks.history import list_deployments
 from swarm_agent.cli.stacks.paths import add_stack_argument
-from swarm_agent.cli.stacks.status import list_project, list_services, list_stacks
+from swarm_agent.cli.stacks.status import list_services, list_stacks
 from swarm_agent.cli.tasks import add_log_options, logs
 
 
@@ -47,18 +47,7 @@ def register(commands: Any) -> None:
 def _register_short(commands: Any) -> None:
     """Add the daily commands of a project under the names that Compose has for them."""
     deploy_commands.add_deploy(commands)
-    command = add_command(
-        commands, "ps", "list the project's services with their state and URLs", list_project
-    )
-    command.set_defaults(command="stack", verb="ps")
-    command.add_argument(
-        "names", metavar="SERVICE", nargs="*", help="list only these services; outside a project, a stack"
-    )
-    controls.add_stack_option(command)
-    command.add_argument(
-        "-a", "--all", action="store_true", help="as in Compose; stopped services are always listed"
-    )
-    command.add_argument("--json", action="store_true", help="print JSON")
+    status.register(commands)
     controls.register(commands, is_short=True)
 
 

@@ -11,7 +11,7 @@ from swarm_agent.cli.client import EXIT_FAILED, CommandClient, Failed, add_comma
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.projects.project_file import FILE
 from swarm_agent.cli.projects.short_names import find_stack, warn_of_outsiders
-from swarm_agent.cli.shared_options import add_force, add_waiting_options
+from swarm_agent.cli.shared_options import add_force, add_stack_option, add_waiting_options
 from swarm_agent.cli.terminal import ProgressRow, plain, wrap
 from swarm_agent.cli.watching import Sight, watch
 from swarm_agent.core.objects.json_types import Json
@@ -49,12 +49,6 @@ def register(commands: Any, *, is_short: bool) -> None:
         add_stack_option(command)
         command.add_argument("--dry-run", action="store_true", help="show the effect, and change nothing")
         add_waiting_options(command)
-
-
-def add_stack_option(command: argparse.ArgumentParser) -> None:
-    command.add_argument(
-        "-p", "--stack", default="", metavar="STACK", help="name of the stack (default: that of the project)"
-    )
 
 
 def control(path: str, arguments: argparse.Namespace) -> None:

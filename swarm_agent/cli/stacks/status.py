@@ -7,12 +7,14 @@ import contextlib
 import json
 import sys
 from collections.abc import Sequence
+from typing import Any
 
 import msgspec
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.progress import count_old, summarize
 from swarm_agent.cli.projects.short_names import find_stack
+from swarm_agent.cli.shared_options import add_stack_option
 from swarm_agent.cli.stacks.history import print_failovers
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.tasks import build_stack_filter
@@ -72,7 +74,8 @@ def list_services(
     stack = call(path, "GET", to_stack_path(arguments.stack))
     listed = call(path, "GET", f"/services?{build_stack_filter(arguments.stack)}")
     nodes = _find_nodes(path, arguments.stack, listed)
-    ports = {one["Spec"]["Name"]: _list_ports(one) for one in listed}
+    shows_ports = arguments.json or is_terminal()
+    ports = {one["Spec"]["Name"]: _list_ports(one) for one in listed if shows_ports}
     services = [
         {
             **one,
@@ -153,3 +156,18 @@ def _list_problems(service: Json) -> list[str]:
     if service["State"] != "converged":
         texts += [service["Message"], service["WaitsFor"], *(task["Why"] for task in service["Tasks"])]
     return list(dict.fromkeys(filter(None, texts)))
+
+
+def register(commands: Any) -> None:
+    command = add_command(
+        commands, "ps", "list the project's services with their state and URLs", list_project
+    )
+    command.set_defaults(command="stack", verb="ps")
+    command.add_argument(
+        "names", metavar="SERVICE", nargs="*", help="list only these services; outside a project, a stack"
+    )
+    add_stack_option(command)
+    command.add_argument(
+        "-a", "--all", action="store_true", help="as in Compose; stopped services are always listed"
+    )
+    command.add_argument("--json", action="store_true", help="print JSON")

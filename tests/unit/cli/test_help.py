@@ -121,6 +121,7 @@ def test_command_that_is_loaded_alone_is_the_same():
 def test_deployment_is_parsed_by_the_same_commands_without_slow_imports():
     commands, alone = list_commands(arguments_parser()), list_commands(arguments_parser("stack", "plan"))
     assert describe(alone["deploy"]) == describe(commands["deploy"])
+    assert describe(list_commands(arguments_parser("ps"))["ps"]) == describe(commands["ps"])
     verbs, verbs_alone = list_commands(commands["stack"]), list_commands(alone["stack"])
     assert all(describe(verbs_alone[verb]) == describe(verbs[verb]) for verb in ("plan", "deploy"))
     program = "import sys; from swarm_agent import cli; cli.arguments_parser('deploy'); print(*sys.modules)"

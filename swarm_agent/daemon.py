@@ -218,6 +218,7 @@ def main() -> None:
     notify(f"STATUS=configuration {hashlib.sha256(text.encode()).hexdigest()}")
     set_up_logging(config.log_level, config.log_format)
     heap.share_between_threads()
+    heap.reuse_buffers()
     sys.setswitchinterval(0.0005)
     try:
         with asyncio.Runner(loop_factory=create_event_loop) as runner:

@@ -55,6 +55,7 @@ def test_only_the_named_service_is_built_and_checked(run, docker):  # noqa: F811
         Path("compose.yaml").write_text(f"{{services: {services}, secrets: {{key: {{external: true}}}}}}")
         prepare(swarmctl.socket, only=["web"])
         assert len(docker.calls("build")) == 1
+        Path("web/file").write_text("new")
         swarmctl("stack", "deploy", "--detach", "--only", "web", "shop")
         assert len(docker.calls("build")) == 2
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
 import os
 import re
 import shutil
 import sys
 import tempfile
 import threading
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import IO, Any
 
 from swarm_agent.cli.client import Failed
@@ -20,12 +20,11 @@ from swarm_agent.cli.projects.project_file import find_own_files
 from swarm_agent.cli.terminal import draw, escape_controls, plain
 from swarm_agent.images.builds.errors import BuildFailed, ImageRequestFailed
 from swarm_agent.images.builds.project import ProjectBuilder, check_deployable
-from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
+from swarm_agent.images.builds.store_client import ImageStoreClient
 
 _STDERR = 2  # standard output stays free for the plan
 
 _INTERVAL_S = 0.1
-_FRESH_S = 5.0  # after a longer build, another deployment may have moved a name
 _EXIT_WAIT_S = 1.0
 _TAIL_BYTES = 4096
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -44,10 +43,7 @@ def build_images(
                 raise Failed(str(err)) from err  # keeps one line for each violation
             engine = find_engine(path, arguments.engine, progress)
             is_folded = progress.redraws and not arguments.verbose
-            with (
-                prefetch_stored(store, [build["Image"] for build in project["Builds"]]) as list_named,
-                fold_builds() if is_folded else contextlib.nullcontext() as display,
-            ):
+            with fold_builds() if is_folded else contextlib.nullcontext() as display:
                 output = display.log if display else _STDERR
                 builder = ProjectBuilder(
                     store, engine, display or progress, variables, output, own=find_own_files()
@@ -56,35 +52,27 @@ def build_images(
                     project,
                     dry_run=arguments.verb != "deploy",
                     compares_inputs=arguments.resolve_image != "always",
-                    list_named=list_named,
+                    prefetch=functools.partial(prefetch_stored, store),
                 )
 
 
 @contextlib.contextmanager
-def prefetch_stored(
-    store: ImageStoreClient, names: Iterable[str]
-) -> Iterator[Callable[[], dict[str, NamedImage]]]:
-    """Read the stored images with these names during the block, and yield a replacement of ``list_named``.
+def prefetch_stored(store: ImageStoreClient, digests: Iterable[str]) -> Iterator[None]:
+    """Read the stored images with these digests during the block.
 
     The store's client keeps their documents. A request that fails is repeated when its result is needed.
     """
-    began, named = time.monotonic(), None
 
     def read() -> None:
-        nonlocal named
         with contextlib.suppress(ImageRequestFailed, Failed):
-            named = store.list_named()
-            for stored in filter(None, map(named.get, names)):
-                store.summarise(stored.digest)
-
-    def list_named() -> dict[str, NamedImage]:
-        thread.join()
-        return store.list_named() if named is None or time.monotonic() - began > _FRESH_S else named
+            for digest in digests:
+                store.summarise(digest)
 
     thread = threading.Thread(target=read, daemon=True)
     thread.start()
     try:
-        yield list_named
+        yield
+        thread.join()
     finally:
         thread.join(_EXIT_WAIT_S)  # a request that the exit cuts off would log in again
 

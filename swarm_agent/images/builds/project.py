@@ -1,6 +1,7 @@
 """Builds and uploads the images of a Compose project, and pins its services to them.
 
-1. Everything is built before anything is uploaded, so a failed build changes nothing.
+1. Nothing is built if the swarm has every image with the same ``inputs``, because rule 3 would keep them all.
+   Otherwise everything is built before anything is uploaded, so a failed build changes nothing.
 2. Services with equal ``build:`` sections share one build.
 3. If an image has the layers and settings of the one that bears its name in the swarm, that one stays. New
    timestamps therefore restart nothing, and the image is not even saved. That one also stays if it was
@@ -13,10 +14,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import json
 import secrets
 import shlex
+import time
 from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import IO, NamedTuple
@@ -40,6 +43,8 @@ from swarm_agent.shared.own_files import OwnFiles
 
 _UNBUILT = f"sha256:{'0' * 64}"  # a plan accepts a digest that has not been uploaded
 _REFUSALS = (400, 404, 409, 413, 500, 501)
+_FRESH_S = 5.0  # after a longer build, another deployment may have moved a name
+_SIDE_EFFECTS = ("Tags", "CacheTo")  # options whose results are not in the swarm
 # Only a plan has this limit, and the volume for these labels may come from the new image.
 _PREMATURE = ("cannot plan more than ", "labels swarm-agent.volume.*: ")
 
@@ -69,6 +74,9 @@ def check_deployable(
             raise ImageRequestFailed(str(err).replace(f"@{_UNBUILT}", ""), err.status) from err
 
 
+Prefetch = Callable[[list[str]], contextlib.AbstractContextManager[object]]
+
+
 class _Built(NamedTuple):
     """``tag``: on the user's engine, unique so that a concurrent build cannot move it."""
 
@@ -76,6 +84,10 @@ class _Built(NamedTuple):
     inspected: Json
     options: Json
     sources: BuildSources | None  # as they were before the build
+
+
+def _make_key(build: Json, platform: str) -> str:
+    return json.dumps([build["Options"], platform], sort_keys=True)
 
 
 def _match_builds(saved: Mapping[str, SavedImage], builds: list[_Built]) -> bool:
@@ -117,6 +129,7 @@ class ProjectBuilder:
         self._progress = progress
         self._builder = ImageBuilder(engine, variables, output)
         self._built: dict[str, _Built] = {}  # by options and platform
+        self._sources: dict[str, BuildSources | None] = {}  # likewise, as they were before any build
         self._tags: list[str] = []
         self._secret_files: set[str] = set()
         self._reader = InputReader(engine, variables)
@@ -128,33 +141,91 @@ class ProjectBuilder:
         *,
         dry_run: bool,
         compares_inputs: bool = True,
-        list_named: Callable[[], Mapping[str, NamedImage]] | None = None,
+        prefetch: Prefetch = contextlib.nullcontext,
     ) -> None:
         """Add digests to the services in a response of ``POST /swarm-agent/compose``. Raises ImageError.
 
-        ``list_named`` replaces the store's method, which is the first request after the builds.
+        The builds run in a block of ``prefetch``, which gets the digests of their stored images.
         """
-        self._secret_files = {path for build in project["Builds"] for path in build.get("SecretFiles", ())}
-        try:
-            images = {
-                build["Service"]: (build["Image"], [self._build(build, each) for each in build["Platforms"]])
-                for build in project["Builds"]
-            }
-            known = (list_named or self._store.list_named)()
-            digests, changed = {}, {}
-            for service, (name, built) in images.items():
-                stored = known.get(name)
-                if stored and self._keep(name, stored, built, dry_run=dry_run, by_inputs=compares_inputs):
-                    digests[service] = stored.digest
-                else:
-                    changed[service] = name, built
-            if changed:
-                digests |= self._upload(changed, dry_run=dry_run)
-        finally:
-            self._remove_tags()
+        builds = project["Builds"]
+        self._secret_files = {path for build in builds for path in build.get("SecretFiles", ())}
+        listed_at, known = time.monotonic(), self._store.list_named()
+        digests = self._keep_all(builds, known, dry_run=dry_run) if compares_inputs else {}
+        if not digests:
+            try:
+                with prefetch([known[one["Image"]].digest for one in builds if one["Image"] in known]):
+                    images = {
+                        one["Service"]: (one["Image"], [self._build(one, each) for each in one["Platforms"]])
+                        for one in builds
+                    }
+                if time.monotonic() - listed_at > _FRESH_S:
+                    known = self._store.list_named()
+                digests = self._publish(images, known, dry_run=dry_run, by_inputs=compares_inputs)
+            finally:
+                self._remove_tags()
         for spec in project["Spec"]["Services"]:
             if spec["Name"] in digests:
                 spec["TaskTemplate"]["ContainerSpec"]["Image"] += f"@{digests[spec['Name']]}"
+
+    def _keep_all(
+        self, builds: list[Json], known: Mapping[str, NamedImage], *, dry_run: bool
+    ) -> dict[str, str]:
+        """Return the stored images' digests by service, or none if any image needs its build.
+
+        One build may use the result of another, so they are skipped only together.
+        """
+        if any(build["Options"].get(option) for build in builds for option in _SIDE_EFFECTS):
+            return {}
+        if not all(
+            build["Image"] in known and self._has_inputs(build, known[build["Image"]]) for build in builds
+        ):
+            return {}
+        names = [build["Image"] for build in builds]
+        try:
+            for name in () if dry_run else names:
+                self._store.commit(name, known[name].digest, built=True)
+        except ImageIncomplete:
+            return {}
+        for name in names:
+            self._progress.note(f"{name}: unchanged")
+        return {build["Service"]: known[build["Image"]].digest for build in builds}
+
+    def _has_inputs(self, build: Json, stored: NamedImage) -> bool:
+        if not stored.inputs:
+            return False
+        sources = []
+        for platform in build["Platforms"]:
+            key = _make_key(build, platform)
+            if key not in self._sources:
+                self._sources[key] = self._read_sources(build["Options"], platform)
+            if (found := self._sources[key]) is None:
+                return False
+            sources.append(found)
+        # The first part of the identity needs no registry.
+        return (
+            stored.inputs.startswith(combine_sources(sources))
+            and self._reader.identify(sources) == stored.inputs
+        )
+
+    def _publish(
+        self,
+        images: Mapping[str, tuple[str, list[_Built]]],
+        known: Mapping[str, NamedImage],
+        *,
+        dry_run: bool,
+        by_inputs: bool,
+    ) -> dict[str, str]:
+        """Upload the images that differ from the stored ones, and return the digests of all by service."""
+        digests, changed = {}, {}
+        for service, (name, built) in images.items():
+            stored = known.get(name)
+            if stored and self._keep(name, stored, built, dry_run=dry_run, by_inputs=by_inputs):
+                digests[service] = stored.digest
+            else:
+                changed[service] = name, built
+        if changed:
+            digests |= self._upload(changed, dry_run=dry_run)
+        return digests
 
     def _remove_tags(self) -> None:
         try:
@@ -167,7 +238,7 @@ class ProjectBuilder:
             )
 
     def _build(self, build: Json, platform: str) -> _Built:
-        key = json.dumps([build["Options"], platform], sort_keys=True)
+        key = _make_key(build, platform)
         if key not in self._built:
             service, repository = build["Service"], build["Image"].rpartition(":")[0]
 
@@ -178,7 +249,7 @@ class ProjectBuilder:
             tag = f"{repository}:build-{secrets.token_hex(8)}"
             lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
             with stage_contexts(build["Options"], self._own, report, self._secret_files) as options:
-                sources = self._reader.read_sources(options, platform)
+                sources = self._sources.get(key) or self._reader.read_sources(options, platform)
                 self._builder.build(service, options, platform, (tag, lasting))
             self._tags.append(tag)
             image = self._engine.inspect(tag)
@@ -224,12 +295,12 @@ class ProjectBuilder:
             sources = [
                 each.sources
                 for each in built
-                if each.sources and each.sources == self._read_again(each.options, each.sources.platform)
+                if each.sources and each.sources == self._read_sources(each.options, each.sources.platform)
             ]
             self._inputs[key] = self._reader.identify(sources) if len(sources) == len(built) else ""
         return self._inputs[key]
 
-    def _read_again(self, options: Json, platform: str) -> BuildSources | None:
+    def _read_sources(self, options: Json, platform: str) -> BuildSources | None:
         with stage_contexts(options, self._own, lambda _names: None, self._secret_files) as staged:
             return self._reader.read_sources(staged, platform)
 

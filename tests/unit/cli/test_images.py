@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli.images import stack_builds, transport
+from swarm_agent.cli.images import transport
 from swarm_agent.core.api.router import Api
 from swarm_agent.core.http.server import Response
 from swarm_agent.images.builds import project
@@ -152,7 +152,7 @@ def test_stack_is_planned_deployed_and_left_alone(run, docker):
     [
         ("cached", ["GET images", "GET sha256", "GET sha256"], []),
         ("long", ["GET images", "GET sha256", "GET sha256"], ["GET images"]),
-        ("failed request", ["GET images"], ["GET images", "GET sha256", "GET sha256"]),
+        ("failed request", ["GET images", "GET sha256"], ["GET sha256", "GET sha256"]),
     ],
 )
 def test_stored_image_is_read_during_the_build(run, monkeypatch, case, during, repeated):
@@ -181,7 +181,7 @@ def test_stored_image_is_read_during_the_build(run, monkeypatch, case, during, r
         assert "nothing has changed" in swarmctl("deploy", "-d")
 
     monkeypatch.setattr(Api, "handle", record)
-    monkeypatch.setattr(stack_builds, "_FRESH_S", 0 if case == "long" else 3600)
+    monkeypatch.setattr(project, "_FRESH_S", 0 if case == "long" else 3600)
     run(story)
     assert steps == ["POST compose", "POST plan", *during, "built", *repeated, "POST images", "POST deploy"]
 
@@ -194,6 +194,7 @@ def test_swarm_records_the_inputs_of_a_build(run, docker):
         swarmctl("stack", "deploy", "-d")
         docker.produce(LARGE)
         assert "nothing has changed" in swarmctl("stack", "deploy", "-d")
+        assert len(docker.calls("build")) == 1
         assert "shop_web updated" in swarmctl("stack", "deploy", "-d", "--resolve-image", "always")
 
     run(story)

@@ -54,6 +54,7 @@ class Checkout(Workstation):
         self.engine, self.root, self.builds = Engine(self.environment), folder / "first", 0
         self.options = {"Args": {"A": "1"}, "SecretVariables": {"token": "TOKEN"}}
         self.variables, self.platform = {"TOKEN": "hush"}, "linux/amd64"
+        self.siblings = []  # further builds
         self.put("Dockerfile", DOCKERFILE)
         self.put(".dockerignore", "*.log\nkey")
         self.put("bin/start", "one")
@@ -70,7 +71,7 @@ class Checkout(Workstation):
         build = {"Service": "web", "Image": "swarm.internal/shop/web:latest", "Options": options}
         container = {"Image": build["Image"]}
         response = {
-            "Builds": [{**build, "Platforms": [self.platform]}],
+            "Builds": [{**build, "Platforms": [self.platform]}, *self.siblings],
             "Spec": {"Services": [{"Name": "web", "TaskTemplate": {"ContainerSpec": container}}]},
         }
         store = ImageStoreClient(self.store)
@@ -91,9 +92,34 @@ def test_fresh_checkout_keeps_the_stored_image(user):
     user.root = shutil.copytree(user.root, user.folder / "second", copy_function=shutil.copy)
     user.put("debug.log", "ignored")
     user.engine.pull("base.test/db:1", f"base.test/db@{digest(b'db')}")
+    user.progress.notes.clear()
+    assert user.deploy() == first
+    assert user.progress.notes == ["swarm.internal/shop/web:latest: unchanged"]  # without a build
+    assert user.deploy(compares_inputs=False) != first
+
+
+@pytest.mark.parametrize("options", [{"Tags": ["shop:1"]}, {"CacheTo": ["type=inline"]}])
+def test_build_with_other_results_runs_but_keeps_the_stored_image(user, options):
+    first = user.deploy()
+    user.options |= options
     assert user.deploy() == first
     assert user.progress.notes[-1].endswith("stays, because its inputs are unchanged")
-    assert user.deploy(compares_inputs=False) != first
+
+
+def test_stored_image_that_has_lost_a_blob_is_built_again(user):
+    first = user.deploy()
+    del user.store.blobs[digest(make_tar({"app": b"1"}))]
+    assert user.deploy() != first
+
+
+def test_one_new_image_builds_the_others_too(user):
+    first = user.deploy()
+    # The fake engine saves only images of the repository web.
+    job = {"Service": "job", "Image": "swarm.internal/shop/web:job", "Platforms": [user.platform]}
+    user.siblings = [{**job, "Options": {"Context": str(user.root)}}]
+    user.progress.notes.clear()
+    assert user.deploy() == first
+    assert sum(note.startswith("building ") for note in user.progress.notes) == 2
 
 
 def test_inputs_follow_a_change_that_gave_the_same_layers(user):

@@ -9,6 +9,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import Clien
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import polling
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import Unreachable
 
+from swarm_agent.core.objects import features
 from tests.ansible import fake_hosts, test_removal
 from tests.ansible.test_playbooks import COLLECTION
 from tests.ansible.test_removal import DB
@@ -220,6 +221,40 @@ def test_service_that_fails_on_its_new_node_fails_each_run(site, drain, tmp_path
     site.sim.run(site.cluster["w2"].power_cut())
     site.sleep(60)
     assert "shop_db does not run after the move" in drain("complete", move_data=True, wait_timeout=10)["msg"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("site", [features.PREVIOUS], indirect=True)
+def test_data_goes_along_at_a_pinned_level(site, drain, tmp_path):
+    site.start({"db": DB}, tmp_path)
+    assert list_down(drain("plan")) == [("shop_db", "data")]
+    assert drain("complete", move_data=True)["changed"]
+    assert (list_hosts(site), site.cluster.store.feature_level) == (["w2"], features.PREVIOUS)
+
+
+@pytest.mark.slow
+def test_only_an_accepted_outage_needs_no_plan(site, drain, monkeypatch):
+    def exchange(_client, method, url, *request):
+        if "drain-plan" in url:  # an older agent passes it to the engine
+            return SimpleNamespace(status=404, getheader=lambda _: None), b'{"message":"page not found"}'
+        return site.exchange(method, url, *request)
+
+    monkeypatch.setattr(Client, "exchange", exchange)
+    assert "cluster_accept_outage=true" in drain("plan")["msg"]
+    assert drain("plan", move_data=True, accept_outage=True)["failed"]
+    accepted = drain("plan", accept_outage=True)
+    assert (accepted["changed"], len(accepted["warnings"])) == (False, 1)
+    drained = site.run("swarm_node", node="w1", availability="drain", wait=False)
+    assert (drained["changed"], len(drained["warnings"])) == (True, 1)
+
+
+@pytest.mark.slow
+def test_each_replica_takes_its_own_volume(site, drain, tmp_path):
+    site.start({"db": {"image": "web:1", "volumes": ["/data"], "deploy": {"replicas": 2}}}, tmp_path)
+    site.scale(3)
+    assert [one["Slot"] for one in drain("plan")["down"]] == [1, 2]
+    done = drain("complete", move_data=True)
+    assert (done["changed"], done["expected"], list_hosts(site)) == (True, {"shop_db": 3}, ["w2"] * 3)
 
 
 def test_hosts_get_the_role_s_own_settings():

@@ -66,6 +66,13 @@ def test_contradiction_stops_the_run_before_it_connects(tmp_path):
 
 
 @LONG
+def test_taking_the_data_along_implies_the_volume_tools(tmp_path):
+    inventory = "[managers]\nm1 swarm_agent_volumes=no"
+    run = run_playbook(tmp_path, inventory, "swarm.cluster.site", "-e", "cluster_move_data=true")
+    assert (run.code, run.calls, "and so does cluster_move_data" in run.output) == (2, [], True)
+
+
+@LONG
 def test_role_derives_them_without_the_playbooks(tmp_path):
     files = render_files(tmp_path, {"declaring": DECLARED, "plain": {}})
     assert [read_settings(files[host]) for host in ("declaring", "plain")] == [(True, "swarm"), (False, None)]

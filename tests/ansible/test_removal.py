@@ -68,8 +68,9 @@ class Site(Swarm):
 
 
 @pytest.fixture
-def site(monkeypatch, capsys, tmp_path):
+def site(monkeypatch, capsys, tmp_path, request):
     async def start(cluster):
+        cluster.feature_level = getattr(request, "param", None)
         found.volumes = SimVolumes(cluster)
         await cluster.start(1, 2)
         await cluster.set_node("m1", Availability="drain")
@@ -80,7 +81,7 @@ def site(monkeypatch, capsys, tmp_path):
         found = Site(sim, functools.partial(run_module, capsys, str(tmp_path / "unused")))
         sim.run(start(sim.cluster))
         found.node_id = sim.cluster["w1"].node_id
-        monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
+        monkeypatch.setattr(Client, "exchange", lambda _client, *sent: found.exchange(*sent))
         yield found
 
 

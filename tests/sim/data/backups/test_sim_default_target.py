@@ -222,3 +222,22 @@ def test_crashed_task_restarts_while_the_storage_is_unreachable(play):
         assert "connection refused" in " ".join(await site.list_findings())
 
     play(story)
+
+
+@slow
+def test_covered_volume_leaves_a_drained_node_by_the_advised_move(play):
+    async def story(site):
+        c = site.cluster
+        await create(site, "db", "rows")
+        await set_default(site)
+        await wait_for_backup(site, "rows")
+        query = f"nodes={site.record('rows').owner}"
+        plan = await c.api("GET", "/swarm-agent/drain-plan", query=query)
+        ((name, target),) = plan["Remedies"][0]["Moves"]
+        assert f"`swarmctl volume move rows {target}`" in plan["Refusal"]
+        await c.api("POST", f"/swarm-agent/volumes/{name}/move", {"Node": target})
+        await site.until("the move", lambda: not site.record("rows").operation, 300)
+        plan = await c.api("GET", "/swarm-agent/drain-plan", query=query)
+        assert (plan["Down"], plan["Transfers"], plan["Expected"]) == ([], [], {"db": 1})
+
+    play(story)

@@ -135,16 +135,16 @@ class DrainModule:
         try:
             plan = self.await_plan(self.patience_s, lambda _plan: "")
         except ApiError as error:
+            if self.params["accept_outage"] and not self.params["move_data"]:
+                self.module.warn(f"Could not list the replicas that stay down: {error}")
+                return
             if error.cause != "unknown_route":
                 raise
-            if self.params["move_data"] or not self.params["accept_outage"]:
-                raise ApiError(
-                    "this manager cannot predict an outage: run the playbook swarm.cluster.upgrade. To "
-                    "skip the check, run the playbook swarm.cluster.drain with only --extra-vars "
-                    "cluster_accept_outage=true"
-                ) from error
-            self.result.update(unequipped=[], addresses=[])
-            return
+            raise ApiError(
+                "this manager cannot predict an outage: run the playbook swarm.cluster.upgrade. To skip the "
+                "check, run the playbook swarm.cluster.drain with only --extra-vars "
+                "cluster_accept_outage=true"
+            ) from error
         for text in plan["Warnings"]:
             self.module.warn(text)
         for replica in plan["Down"]:

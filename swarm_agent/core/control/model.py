@@ -118,6 +118,9 @@ class ClusterModel:
             state = self._obey(task) if task is not None and node is not None else None
             if task is not None and state is not None:
                 rows.append(self._with_state(task, state))
+            elif task is not None and task.ready and task.status.ran_for < task.monitor:
+                status = msgspec.structs.replace(task.status, ran_for=task.monitor)
+                rows.append(msgspec.structs.replace(task, status=status))
         if rows:
             self.write(*rows)
         self.made([task for task in rows if task.status.state == TaskState.READY])

@@ -166,6 +166,7 @@ def runs_on(change: Change) -> bool:
         and old.revision_id == new.revision_id
         and old.replaces == new.replaces
         and old.status.container == new.status.container
+        and old.status.ran_for == new.status.ran_for
     )
 
 

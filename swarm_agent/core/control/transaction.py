@@ -81,8 +81,8 @@ class Transaction:
         self.nodes_to_rank = 0  # for placing them, approximately
         self.health: dict[str, Health] = {}  # by service id, computed once per pass
         self.updating: dict[str, set[int | str]] = {}  # by service id, a cache of ``update_takeover``
-        # likewise: the slots with a ready task of an earlier revision, and the start of the oldest new task
-        self.serving: dict[str, tuple[set[int | str], int]] = {}
+        # likewise: the slots with a ready task of an earlier revision, and the oldest new task
+        self.serving: dict[str, tuple[set[int | str], Task]] = {}
         self.unmet: dict[str, str] = {}  # by revision id, the unmet dependency, computed once per pass
         self.fallbacks: dict[str, str] = {}  # by revision id, the one that runs in its place; likewise
         self.last_join: int | None = None  # the latest ``Node.active_since``, computed once per pass

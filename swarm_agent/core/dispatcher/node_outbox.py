@@ -31,7 +31,7 @@ class NodeOutbox:
         self._node_id = node_id
         self._sequence = 0
         self._changed: dict[str, None] | None = None  # ids of tasks that may have changed; None: all
-        self._sent: dict[str, tuple[int, int]] = {}  # task id -> desired state and lease as last sent
+        self._sent: dict[str, tuple[int, ...]] = {}  # task id -> ``_get_orders`` as last sent
         self._checks: dict[str, ReadyCheck] = {}  # by task id, as last sent
         self._needs: dict[str, tuple[str, ...]] = {}  # task id -> ids of contents, for tasks that need any
         self._contents: set[str] = set()  # ids of the contents that the node has
@@ -63,9 +63,7 @@ class NodeOutbox:
                     removed.append(task_id)
                 continue
             task = assignments.told(self._store, task)
-            if self._sent.get(task_id) == (task.desired_state, task.lease) and not self._has_other_check(
-                task
-            ):
+            if self._sent.get(task_id) == _get_orders(task) and not self._has_other_check(task):
                 continue
             revision = self._store.revisions.get(task.revision_id)
             if revision is None:
@@ -123,7 +121,7 @@ class NodeOutbox:
         if task.id not in self._revision_of:
             self._revision_of[task.id] = revision.id
             self._uses[revision.id] += 1
-        self._sent[task.id] = (task.desired_state, task.lease)
+        self._sent[task.id] = _get_orders(task)
         if revision.contents and task.desired_state <= TaskState.COMPLETE:
             self._needs[task.id] = content_ids(revision)
         else:
@@ -155,3 +153,8 @@ class NodeOutbox:
         if batch:
             out.append(Contents(tuple(batch)))
         return out
+
+
+def _get_orders(task: Task) -> tuple[int, ...]:
+    """Return the fields that a node must get again when they change."""
+    return task.desired_state, task.lease, task.monitor

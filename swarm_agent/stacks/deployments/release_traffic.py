@@ -174,7 +174,7 @@ def is_open(view: View, service: Service, now: int) -> bool:
     if status.state == "updating":
         return True
     tasks = view.tasks.by("service", service.id) if now - status.completed_at < MIN_STEADY else ()
-    return any(task.ready and now - task.updated_at < MIN_STEADY for task in tasks)
+    return any(task.ready and now - task.running_since < MIN_STEADY for task in tasks)
 
 
 def _judge_route(
@@ -240,7 +240,7 @@ def _decide_as_backend(
         broken = [one for one in broken if one[0].id != service.id]
     tasks = [task for task in view.tasks.by("service", service.id) if task.ready]
     if stored is None:  # errors that ended with the restart do not delay a success
-        age_s = (now - max((task.updated_at for task in tasks), default=0)) / SECOND
+        age_s = (now - max((task.running_since for task in tasks), default=0)) / SECOND
         broken = [one for one in broken if min(streak.idle_s for streak in one[2]) < age_s]
         stored = RouteErrors(revision_id=service.revision_id, since=now, deployed_at=since)
     are_checked = all(upgrades.has_health_check(one.spec) for one in updated)

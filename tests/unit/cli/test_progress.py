@@ -136,7 +136,7 @@ def waiting(
     """A swarm whose controllers decide after each change of a command, and that command with its exit code and what it printed."""
     monkeypatch.setattr(progress, "SETTLED_S", 0)
     monkeypatch.setattr("swarm_agent.core.control.orchestrator.verdict.MIN_MONITOR", 0)
-    monkeypatch.setattr("swarm_agent.core.control.orchestrator.deadlines.REPORT_DELAY", 0)
+    monkeypatch.setattr("swarm_agent.core.control.orchestrator.monitor_period.has_outlived", lambda *_: True)
 
     def run(story: Callable[[House, Wait], Awaitable[None]]) -> None:
         async def told(home: House) -> None:

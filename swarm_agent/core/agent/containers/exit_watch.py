@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
 
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.containers.state import ProcessExit
@@ -23,7 +22,6 @@ from swarm_agent.core.system.shortages import is_shortage
 log = logging.getLogger(__name__)
 
 REPORT_S = 4.5  # for a working engine to report an exit; only it knows about OOM kills
-NOTICE_S = 0.5  # the first part of that, in which an idle engine has reported it
 DECISIVE_REPORT_S = 120.0  # the same, if the exit code decides about a restart and only the engine has it
 SHORTAGE_RETRY_S = 1.0
 
@@ -41,8 +39,8 @@ class ExitWatch:
         self._decisive = decisive
         self._key = ("", 0)
         self._watching: asyncio.Task[None] | None = None
+        self.has_ended = False  # the process, whether or not the engine has reported that
         self.exited = asyncio.Event()
-        self.on_late_report: Callable[[], None] = lambda: None  # the process has ended, its code is unknown
 
     @property
     def exit(self) -> ProcessExit | None:
@@ -63,6 +61,7 @@ class ExitWatch:
 
     def close(self) -> None:
         self._missed_exits.pop(self._key, None)
+        self.has_ended = False
         self.exited.clear()
         if self._watching is not None:
             self._watching.cancel()
@@ -81,11 +80,9 @@ class ExitWatch:
         except OSError as err:
             log.warning("cannot watch process %d, so only the engine reports its end: %s", container.pid, err)
             return
-        at = asyncio.get_running_loop().time()
+        self.has_ended, at = True, asyncio.get_running_loop().time()
         with self.health.expect_response():
-            await self._wait_for_engine(NOTICE_S)
-            self.on_late_report()
-            await self._wait_for_engine(REPORT_S - NOTICE_S)
+            await self._wait_for_engine(REPORT_S)
         code = await self._processes.read_exit_code(container)
         if code is None:  # the engine may have collected it, and be slow to clean up
             await self._wait_for_engine(DECISIVE_REPORT_S if self._decisive else REPORT_S)

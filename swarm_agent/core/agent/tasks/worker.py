@@ -179,6 +179,7 @@ class Worker:
             runner.controller.set_ready_check(assignment.ready_check)
             runner.controller.set_keeping(assignment.keeping)
             runner.wanted_lease = task.lease
+            runner.request_confirmation(task.monitor)
             runner.aim(task.desired_state, assignment.drain)
             return
         if task.id in self._closing:

@@ -24,7 +24,7 @@ from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.tasks import at_work, live
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.enums import NodeState, TaskState
+from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import PROGRESS_DEADLINE, START_TIMEOUT, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -34,7 +34,6 @@ from swarm_agent.core.store import View, slot_index_key
 LISTEN_DEADLINE = 2 * defaults.MINUTE
 ERRORS_FOR = 30 * defaults.SECOND
 PEERS_FOR = 30 * defaults.SECOND  # its database may have been restarted too
-REPORT_DELAY = defaults.SECOND  # for the reports that a node sends after it has reconnected
 
 
 class StartDeadline(NamedTuple):
@@ -73,20 +72,6 @@ def get_wait_deadline(service: Service, changed_at: int) -> StartDeadline:
     """Return by when a change must get its tasks, as when it waits for a job."""
     allowed = options(service.spec.labels).progress_deadline
     return StartDeadline(allowed and changed_at + allowed, allowed)
-
-
-def get_report_time(view: View, task: Task, now: int) -> int:
-    """Return from when a task's stored state can be trusted. No monitor period ends before that.
-
-    A new leader does not know what has happened during its election, until the task's node has reconnected.
-    A task whose process has ended is still stored as running until its engine has reported the exit.
-    """
-    if task.status.cause == Cause.EXITING:
-        return now + REPORT_DELAY
-    node = view.nodes.get(task.node_id)
-    if node is None:
-        return 0
-    return (now if node.status.state == NodeState.UNKNOWN else node.updated_at) + REPORT_DELAY
 
 
 def _list_slot(view: View, task: Task) -> list[Task]:

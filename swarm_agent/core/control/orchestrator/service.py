@@ -28,6 +28,7 @@ from swarm_agent.core.control.orchestrator import (
     update,
     verdict,
 )
+from swarm_agent.core.control.orchestrator.monitor_period import is_confirmation
 from swarm_agent.core.control.orchestrator.slot import is_current, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import PORTION, SlotIndex, survey
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, reap_revisions, reap_slot
@@ -78,7 +79,8 @@ class ServiceController(PerServiceController):
         key = Key(KeyKind.SERVICE, service.id)
         has_ended = change.new.status.state.terminal  # only that lets another task of a job start
         if not (has_ended if defaults.is_job(service.spec) else going(service)):
-            return (Later(key, self.store.now + VERDICT_DELAY),) if _is_pending(service) else ()
+            delay = 0 if is_confirmation(change) else VERDICT_DELAY
+            return (Later(key, self.store.now + delay),) if _is_pending(service) else ()
         tasks = self.store.tasks.count("service", service.id)
         return (key if tasks <= LARGE else Later(key, self.store.now + tasks * SPACING, unless_due=True),)
 
@@ -125,7 +127,7 @@ class SlotController(Controller):
         wanted: list[Wanted] = []
         if not self._goes_on_alone(change.old, change.new):
             wanted.append(Key(KeyKind.SLOT, task.service_id, task.slot_key))
-        if task.service_id in self._for_health and shifted(change):
+        if task.service_id in self._for_health and (shifted(change) or is_confirmation(change)):
             wanted += self._for_health.pop(task.service_id)
         return wanted
 

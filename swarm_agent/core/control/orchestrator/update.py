@@ -9,7 +9,7 @@
    ``slot`` and ``update_takeover`` stop the old task:
    - with stop-first, once the new one is prepared. It keeps running if the new image cannot be pulled;
    - with start-first, once the new one runs. The service's last old task stays for the monitor period.
-5. The update completes one monitor period after the last new task has started.
+5. The update completes when its new tasks have outlived the monitor period (``monitor_period``).
 
 A paused update resumes with the next update, after a successful retry, or when its volume has returned.
 All state is in the store, so a new leader continues the update.
@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.left_data import bookkeeping
-from swarm_agent.core.control.orchestrator import deadlines, dependencies, protection, upgrades, verdict
+from swarm_agent.core.control.orchestrator import dependencies, protection, upgrades, verdict
 from swarm_agent.core.control.orchestrator.slot import keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.orchestrator.update_placement import GRACE, UNPLACED, classify_unplaced
@@ -70,13 +70,12 @@ def advance(tx: Transaction, service: Service, index: SlotIndex) -> StepsTo[list
     progress = yield from classify_unplaced(tx, service, index, progress)
     failed = verdict.find_failed_slots(tx, service, progress)
     found = verdict.judge_update(tx, service, failed, progress.total)
-    service = verdict.store(tx, service, found)
-    if service.change is not None and service.change.has_failed:
-        _apply_failure_action(tx, service, service.change)
-    elif not found.holds_update:
-        if progress.has_slots_left:
-            return (yield from _replace_next(tx, service, index, progress, failed))
-        _complete(tx, service, progress, failed)
+    if _act_on(tx, service, found) or found.holds_update:
+        return []
+    if progress.has_slots_left:
+        return (yield from _replace_next(tx, service, index, progress, failed))
+    if _is_over(tx, service, progress, failed):
+        _complete(tx, service)
     return []
 
 
@@ -85,9 +84,7 @@ def await_jobs(tx: Transaction, service: Service) -> None:
     if service.update_status is None:
         service = _begin(tx, service)
     if going(service):
-        service = verdict.store(tx, service, verdict.judge_held_update(tx.view, service, tx.now))
-        if service.change is not None and service.change.has_failed:
-            _apply_failure_action(tx, service, service.change)
+        _act_on(tx, service, verdict.judge_held_update(tx.view, service, tx.now))
 
 
 def resume(tx: Transaction, service: Service) -> Service:
@@ -117,6 +114,15 @@ def _begin(tx: Transaction, service: Service, *, back: bool = False) -> Service:
 
 
 # --- after a failure ----------------------------------------------------------------------------------------
+def _act_on(tx: Transaction, service: Service, found: verdict.Verdict) -> bool:
+    """Store a verdict, and return whether the change has failed, so that the update has stopped."""
+    service = verdict.store(tx, service, found)
+    if service.change is None or not service.change.has_failed:
+        return False
+    _apply_failure_action(tx, service, service.change)
+    return True
+
+
 def _apply_failure_action(tx: Transaction, service: Service, failure: ServiceChange) -> None:
     """Roll back if the service asks for that, and it is possible and safe. Otherwise pause."""
     status, wants_rollback = service.update_status, get_settings(service).failure_action == "rollback"
@@ -263,29 +269,35 @@ def _list_end_times(progress: UpdateProgress, failed: FailedSlots) -> list[int]:
 
 
 # --- the end ------------------------------------------------------------------------------------------------
-def _complete(tx: Transaction, service: Service, progress: UpdateProgress, failed: FailedSlots) -> None:
-    """Complete the update once each slot has failed or only has its new task, and the monitor period is over.
+def _is_over(tx: Transaction, service: Service, progress: UpdateProgress, failed: FailedSlots) -> bool:
+    """Return whether each slot has failed or only has its new task, and the monitor period is over.
 
     A slot that has crashed must recover first, so that its next crash still has the failure action.
     """
-    status, key = service.update_status, Key(KeyKind.SERVICE, service.id)
-    assert status is not None
     ends = _list_end_times(progress, failed)
     others = [(slot, slot.task) for slot in progress.slots if slot.task and slot.key not in failed]
     if 0 in ends or any(slot.old for slot, _ in others):
-        return
+        return False
     starts, monitor = [*ends, *progress.running.values()], get_settings(service).monitor
     until = max(starts, default=0) + monitor
     if starts and _hides_errors(tx.view, service):
         until = max(until, min(starts) + monitor + verdict.MIN_MONITOR)
     if any(slot.is_tried and count_failures(tx.view, task, tx.now) for slot, task in others):
         until = max(until, tx.now + verdict.POLL)
-    if tx.now >= until:
-        tasks = (task for task in tx.view.tasks.by("service", service.id) if task.ready)
-        new = (task for task in tasks if task.created_at >= status.started_at)
-        until = max((deadlines.get_report_time(tx.view, task, tx.now) for task in new), default=0)
     if tx.now < until:
-        tx.wake(key, until)
+        tx.wake(Key(KeyKind.SERVICE, service.id), until)
+    return tx.now >= until
+
+
+def _complete(tx: Transaction, service: Service) -> None:
+    """Complete the update once the nodes have confirmed that its new tasks still run."""
+    status = service.update_status
+    assert status is not None
+    tasks = tx.view.tasks.by("service", service.id)
+    new = (task for task in tasks if task.ready and task.created_at >= status.started_at)
+    found = verdict.judge_confirmations(tx.view, service, new, get_settings(service).monitor, tx.now)
+    if found.state != ChangeState.SUCCEEDED:
+        _act_on(tx, service, found)
         return
     state, word = ("rollback_completed", "rollback") if status.is_rollback else ("completed", "update")
     message = f"{word} completed"

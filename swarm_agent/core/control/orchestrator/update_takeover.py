@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.orchestrator.deadlines import find_deadline, get_report_time
+from swarm_agent.core.control.orchestrator import monitor_period
+from swarm_agent.core.control.orchestrator.deadlines import find_deadline
 from swarm_agent.core.control.scheduler.start_order import choose_settings, starts_first
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -41,16 +41,18 @@ def _keeps_last_old_task(tx: Transaction, service: Service, new: Task) -> bool:
     """Apply rule 1."""
     if service.id not in tx.serving:
         ready = [task for task in tx.view.tasks.by("service", service.id) if task.ready]
-        ready = [task for task in ready if task.status.cause != Cause.EXITING]
-        starts = (task.status.started_at for task in ready if task.revision_id == service.revision_id)
+        own = (task for task in ready if task.revision_id == service.revision_id)
         old = {task.slot_key for task in ready if task.revision_id != service.revision_id}
-        tx.serving[service.id] = old, min(starts, default=new.status.started_at)
-    old, first_start = tx.serving[service.id]
-    until = max(first_start + get_settings(service).monitor, get_report_time(tx.view, new, tx.now))
-    if len(old) > 1 or tx.now >= until:
+        tx.serving[service.id] = old, min(own, key=lambda task: task.running_since, default=new)
+    (old, first), monitor = tx.serving[service.id], get_settings(service).monitor
+    if len(old) > 1 or monitor_period.has_outlived(tx.view, first, monitor, tx.now):
         old.discard(new.slot_key)
         return False
-    tx.wake(Key(KeyKind.SLOT, service.id, new.slot_key), until)
+    key, until = Key(KeyKind.SLOT, service.id, new.slot_key), first.running_since + monitor
+    if until <= tx.now:
+        monitor_period.request_confirmations(tx, [(first, monitor)])
+        tx.wait_for_health(key)
+    tx.wake(key, until if until > tx.now else tx.now + defaults.SECOND)  # for a node that cannot confirm
     return True
 
 

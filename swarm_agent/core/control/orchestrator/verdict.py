@@ -15,8 +15,9 @@ The first rule that applies decides:
 5. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
 6. Its update is in progress: pending. With the failure action ``continue``, rules 3 to 5 wait for its end.
 7. A slot has no task that runs, or has crashed and not yet recovered (``recovery``): pending.
-8. Its new tasks have run for the monitor period and ``MIN_MONITOR``, or have completed: succeeded. Tasks that
-   ran before the change are not watched again, so a scaling down or a rollback to them succeeds at once.
+8. Its new tasks have outlived the monitor period and ``MIN_MONITOR`` (``monitor_period``), or have completed:
+   succeeded. Tasks that ran before the change are not watched again, so a scaling down or a rollback to them
+   succeeds at once.
 
 Programs often exit until their database is up, so a new service's exits count once the services that were
 deployed with it have started. All times come from the store, so a new leader reaches the same verdict.
@@ -24,13 +25,13 @@ deployed with it have started. All times come from the store, so a new leader re
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from swarm_agent.core.control import route_errors
-from swarm_agent.core.control.orchestrator import deadlines, dependencies, global_, stopping
+from swarm_agent.core.control.orchestrator import deadlines, dependencies, global_, monitor_period, stopping
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed, ran_long
 from swarm_agent.core.control.orchestrator.update_placement import UNPLACED, describe_unplaced
 from swarm_agent.core.control.orchestrator.update_progress import SlotProgress, UpdateProgress
@@ -91,6 +92,7 @@ class Verdict(NamedTuple):
     evidence: ChangeEvidence = ChangeEvidence.NONE  # of a success
     until: int = 0  # of a pending one: when time alone may change it
     holds_update: bool = False  # no further task may be replaced until then
+    requests: tuple[monitor_period.Request, ...] = ()  # the confirmations that it waits for
     stalled_at: int = 0  # of a failed slot in an update: since when its task is no longer awaited
 
     @property
@@ -101,6 +103,7 @@ class Verdict(NamedTuple):
 def store(tx: Transaction, service: Service, verdict: Verdict) -> Service:
     """Write a decision into the pending record, and return the service as it is then."""
     if verdict.state == ChangeState.PENDING:
+        monitor_period.request_confirmations(tx, verdict.requests)
         if verdict.until:
             tx.wake_by(Key(KeyKind.SERVICE, service.id), verdict.until)
         return service
@@ -187,6 +190,23 @@ def judge_update(
     if (status is not None and status.is_rollback) or not route_errors.is_fatal(service):
         return Verdict()
     return _judge_requests(tx.view, service, tx.now) or Verdict()
+
+
+def judge_confirmations(
+    view: View, service: Service, tasks: Iterable[Task], period: int, now: int
+) -> Verdict:
+    """Apply rule 8 to tasks whose period is over. It fails if a node does not confirm one by the deadline."""
+    waiting = [task for task in tasks if not monitor_period.has_outlived(view, task, period, now)]
+    for task in waiting:
+        deadline = deadlines.get_wait_deadline(service, task.updated_at)
+        if task.monitor > task.status.ran_for and deadline.is_missed(now):
+            text = (
+                f"its node did not confirm within {duration_text(deadline.allowed)} that task {task.id} runs"
+            )
+            return _fail(StateReason.UPDATE_FAILED, text, task)
+    if waiting:
+        return Verdict(until=now + POLL, requests=tuple((task, period) for task in waiting))
+    return Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)
 
 
 def find_failed_slots(
@@ -291,7 +311,9 @@ class _SlotJudge:
             return failed[0]
         if pending := [one for one in verdicts if one.state == ChangeState.PENDING]:
             until = min(filter(None, (one.until for one in pending)), default=0)
-            return min(pending, key=lambda one: one.task is None)._replace(until=until)
+            is_due = all(one.requests for one in pending)  # so that the nodes are asked in one write
+            requests = tuple(request for one in pending for request in one.requests) if is_due else ()
+            return min(pending, key=lambda one: one.task is None)._replace(until=until, requests=requests)
         passed = [one for one in verdicts if not one.has_failed] or [Verdict(ChangeState.SUCCEEDED)]
         return max(passed, key=lambda one: one.evidence == ChangeEvidence.STEADY)
 
@@ -337,16 +359,14 @@ class _SlotJudge:
         )
 
     def _judge_running(self, task: Task) -> Verdict:
-        """A node's report may be late and its clock may be off, so the time of storing it counts too."""
-        started_at = task.status.started_at
-        until = min(started_at, task.updated_at) + MIN_MONITOR
-        if self._is_new(max(task.created_at, started_at)):
-            until = max(started_at + self._monitor, task.updated_at + MIN_MONITOR)
-            if self._change.is_pending:
-                until = max(until, deadlines.get_report_time(self._view, task, self._now))
-        if self._now < until:
+        """Apply rule 8. A change that is only judged again asks for no confirmation."""
+        is_new = self._is_new(max(task.created_at, task.status.started_at))
+        period = max(self._monitor, MIN_MONITOR) if is_new else MIN_MONITOR
+        until = task.running_since + period
+        if self._now < until and task.status.ran_for < period:
             return Verdict(until=until)
-        return Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)
+        watched = [task] if self._change.is_pending and self._is_new(until) else []
+        return judge_confirmations(self._view, self._service, watched, period, self._now)
 
     def _is_new(self, time: int) -> bool:
         return (time or self._now) >= self._change.since  # the tasks of this pass have no time yet

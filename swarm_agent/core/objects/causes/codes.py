@@ -17,7 +17,6 @@ class Cause(StrEnum):
     NODE_UNFIT = "node_unfit"  # its node rejected it for a lasting reason, so other nodes are preferred
     NOT_LISTENING = "not_listening"  # it accepts no connections for its route yet; also of an update
     DATABASE_STARTING = "database_starting"  # it has no health check, and its server does not listen yet
-    EXITING = "exiting"  # its process has ended, and the engine has not reported the exit yet
     STILL_UNHEALTHY = "still_unhealthy"  # it is unhealthy, but within its start timeout
     FINISHED = "finished"  # it exited with 0, and nothing had asked it to stop
     INIT_CONTAINER = "init_container"  # it waits for its init container to exit

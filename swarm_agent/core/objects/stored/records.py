@@ -456,6 +456,7 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     message_code: str = ""  # whoever changes ``message`` or ``err`` also sets its code
     err_code: str = ""
     lease: int = 0  # the ``Task.lease`` that its node enforces
+    ran_for: int = 0  # how long it had been running when its node confirmed ``Task.monitor``
 
     @property
     def cause(self) -> str:
@@ -507,6 +508,12 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     replaces: str = ""  # the running task that it replaces (drain, rebalance)
     generic: tuple[Generic, ...] = ()  # the generic resources of its node that are assigned to it
     lease: int = 0  # when it was asked to run under its node's lease (``data.failover.leasing``); 0: not
+    monitor: int = 0  # its node is asked to confirm that it has been running for this long
+
+    @property
+    def running_since(self) -> int:
+        """When it began to run. Its node's clock may be ahead, so the time of its last write counts too."""
+        return min(self.status.started_at, self.updated_at)
 
     @property
     def ready(self) -> bool:

@@ -10,7 +10,6 @@ from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.containers.state import parse_report
 from swarm_agent.core.agent.engine.engine_health import EngineHealth
 from swarm_agent.core.agent.tasks.runner import Runner
-from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import ContainerStatus
@@ -48,20 +47,33 @@ def test_task_ends_with_its_process_and_never_after_the_report(ran_s, expected):
     assert asyncio.run(story()) == expected * SECOND
 
 
-@pytest.mark.parametrize(("engine_s", "expected"), [(0.1, ""), (3, Cause.EXITING)])
-def test_exit_that_a_slow_engine_has_not_reported_is_announced(engine_s, expected):
+def test_watch_knows_of_an_exit_before_the_engine_reports_it():
     async def story():
-        script, reports = Script(), []
-        runner = Runner(script, lambda _, status: reports.append(status), lambda: SECOND)
-        runner.desired = TaskState.RUNNING
-        runner._move(TaskState.RUNNING, "started")
         health = EngineHealth(None, LocalConditions(), None)
         watch = ExitWatch(HostContainers(None, RefusingProcesses()), health, decisive=False)
-        watch.on_late_report = script.report_exiting
         watch.follow(ContainerStatus(container_id="c", pid=7))
-        await asyncio.sleep(engine_s)
-        watch.follow(ContainerStatus(container_id="c"))
-        await asyncio.sleep(5)
-        return reports[-1].state, reports[-1].cause
+        before = watch.has_ended
+        await asyncio.sleep(0.1)
+        return before, watch.has_ended, watch.exit
 
-    assert virtual_loop.run(story()) == (TaskState.RUNNING, expected)
+    assert virtual_loop.run(story()) == (False, True, None)
+
+
+@pytest.mark.parametrize(
+    ("at_s", "has_ended", "ran_s", "pokes"), [(106, False, 6, 1), (106, True, 0, 1), (104, False, 0, 2)]
+)
+def test_node_confirms_only_a_live_process_after_the_period_by_its_own_clock(at_s, has_ended, ran_s, pokes):
+    async def story():
+        script, times, poked = Script(), [100 * SECOND], []
+        script.has_process_ended, script.poke = has_ended, lambda: poked.append(1)
+        runner = Runner(script, lambda *_: None, lambda: times[-1])
+        await runner._cancel()
+        runner._move(TaskState.RUNNING, "started")
+        times.append(at_s * SECOND)
+        runner.request_confirmation(5 * SECOND)
+        assert runner.status.ran_for == 0  # only after an inspection
+        runner._well("")
+        await asyncio.sleep(2)
+        return runner.status.ran_for, len(poked)
+
+    assert virtual_loop.run(story()) == (ran_s * SECOND, pokes)

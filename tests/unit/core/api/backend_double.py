@@ -421,4 +421,4 @@ def skip_monitoring(monkeypatch) -> None:
     steady = verdict.Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)
     monkeypatch.setattr(verdict._SlotJudge, "_judge_running", lambda *_: steady)
     monkeypatch.setattr("swarm_agent.core.control.orchestrator.service.VERDICT_DELAY", 0)
-    monkeypatch.setattr("swarm_agent.core.control.orchestrator.deadlines.REPORT_DELAY", 0)
+    monkeypatch.setattr("swarm_agent.core.control.orchestrator.monitor_period.has_outlived", lambda *_: True)

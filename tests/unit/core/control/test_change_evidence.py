@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.upgrades import describe_rollback_risk
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
@@ -48,42 +49,70 @@ def test_only_images_that_ran_after_the_restored_one_are_a_risk() -> None:
     assert list(map(bool, risks)) == [True, False]
 
 
-@pytest.mark.parametrize("order", ["", "stop-first", "start-first"], ids=["create", "stop", "start"])
-def test_new_leader_awaits_the_reports_of_a_node(order: str) -> None:
-    c = make_cluster(1)
+ORDERS = pytest.mark.parametrize("order", ["", "stop-first", "start-first"], ids=["create", "stop", "start"])
+
+
+def begin_change(order: str, level: int = features.CURRENT):
+    """Return a cluster and a service whose new task has run for three of its five seconds."""
+    c = make_cluster(1, level)
     settings = UpdateConfig(parallelism=1, order=order or None)
     web = c.create(a_spec(update=settings))
     if order:
         c.advance(10)
         c.update(web, a_spec(1, "web:2", update=settings))
     c.advance(3)
+    return c, web
+
+
+@ORDERS
+def test_silence_of_a_connected_node_ends_no_monitor_period(order: str) -> None:
+    c, web = begin_change(order)
+    running = count_images(c, web)
+    c.frozen = {"n1"}
+    c.advance(60)
+    assert (c.service(web).change.state, count_images(c, web)) == ("pending", running)
+    assert get_status(c, web).state == ("updating" if order else "")
+    c.new_leader()
+    c.frozen = set()
+    c.advance(0.5)
+    assert c.service(web).change.state == "succeeded"
+
+
+@pytest.mark.parametrize("order", ["", "stop-first"])
+def test_change_fails_if_no_confirmation_comes_by_the_deadline(order: str) -> None:
+    c, web = begin_change(order)
+    c.frozen = {"n1"}
+    c.advance(590)
+    assert c.service(web).change.state == "pending"
+    c.advance(20)
+    assert (c.service(web).change.state, c.service(web).change.cause) == ("failed", Cause.NO_PROGRESS)
+
+
+@ORDERS
+def test_previous_level_stores_no_request_and_awaits_the_node(order: str) -> None:
+    c, web = begin_change(order, features.PREVIOUS)
     running = count_images(c, web)
     c.set_node("n1", state=NodeState.UNKNOWN)
     c.new_leader()
     c.advance(6)
-    c.set_node("n1", state=NodeState.READY)
-    c.advance(0.5)
     assert (c.service(web).change.state, count_images(c, web)) == ("pending", running)
-    assert get_status(c, web).state == ("updating" if order else "")
+    c.set_node("n1", state=NodeState.READY)
     c.advance(2)
     assert c.service(web).change.state == "succeeded"
+    assert not any(task.monitor for task in c.store.tasks.all())
 
 
-@pytest.mark.parametrize("order", ["", "stop-first", "start-first"])
-def test_task_whose_process_has_ended_outlives_no_monitor_period(order: str) -> None:
+def test_task_that_ran_long_before_the_change_needs_no_confirmation() -> None:
     c = make_cluster(1)
-    settings = UpdateConfig(parallelism=1, order=order or None)
-    web = c.create(a_spec(update=settings))
-    if order:
-        c.advance(10)
-        c.update(web, a_spec(1, "web:2", update=settings))
-    c.advance(3)
-    running = count_images(c, web)
-    (new,) = (task for task in c.store.tasks.all() if task.revision_id == c.service(web).revision_id)
-    c.write(replace(new, status=replace(new.status, message_code=Cause.EXITING.value)))
-    c.advance(20)
-    assert (c.service(web).change.state, count_images(c, web)) == ("pending", running)
-    assert get_status(c, web).state == ("updating" if order else "")
+    web = c.create(a_spec(2))
+    c.advance(10)
+    for task in c.running(web):
+        c.fail(task)
+    c.advance(60)
+    c.frozen = {"n1"}
+    c.update(web, replace(a_spec(2), labels={"tier": "front"}))
+    c.advance(0.5)
+    assert c.service(web).change.state == "succeeded"
 
 
 def test_crash_loop_fails_although_a_window_keeps_its_policy_from_giving_up() -> None:

@@ -79,11 +79,8 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         names += list_changed(rollback)
     else:
         outcomes = _follow_deployment(view, stack, deployment, asked_at, now)
-        if ending == SUCCEEDED:  # the leader has judged the services that the deployment changed
-            own = list_changed(deployment)
-            outcomes = [
-                o for o in outcomes if o.service not in own or (o.state == SUPERSEDED and not o.cause)
-            ]
+        if ending == SUCCEEDED:  # the leader has judged these services
+            outcomes = [one for one in outcomes if one.state == SUPERSEDED and not one.cause]
         outcome = _await_certificates(view, names, sum_up(view, outcomes), deployment.at, now)
         is_unstored = not ending and _awaits_history(deployment, outcome, is_latest=deployment is latest)
         if deployment.state == "running" or is_unstored:
@@ -178,11 +175,10 @@ def follow(view: View, service: Service, number: int, now: int) -> ChangeOutcome
 
 
 def follow_request(view: View, service: Service, asked_at: int, now: int) -> ChangeOutcome:
-    """Follow the change that a request has opened or found. If it was decided before, judge the present."""
-    number, change = reading.find_number(service, asked_at), get_change(service)
-    if change.number == number and not change.is_pending and change.decided_at < asked_at:
-        return report(view, service, reading.read_present(view, service, now), now)
-    return follow(view, service, number, now)
+    """Follow the change that a request has opened or found."""
+    if (change := reading.read_request(view, service, asked_at, now)) is not None:
+        return report(view, service, change, now)
+    return follow(view, service, reading.find_number(service, asked_at), now)
 
 
 def report(view: View, service: Service, change: ServiceChange, now: int) -> ChangeOutcome:

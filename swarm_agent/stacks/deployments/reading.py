@@ -46,6 +46,18 @@ def read_present(view: View, service: Service, now: int) -> ServiceChange:
     return read(view, service, now) if change.is_pending else judge_again(view, service, change, now)
 
 
+def read_request(view: View, service: Service, asked_at: int, now: int) -> ServiceChange | None:
+    """Return the record that a request has opened or found; None if another change has followed.
+
+    If the record was decided before the request, return the verdict on the present.
+    """
+    change = get_change(service)
+    if not answers(change, find_number(service, asked_at)):
+        return None
+    is_old = not change.is_pending and change.decided_at < asked_at
+    return read_present(view, service, now) if is_old else read(view, service, now)
+
+
 def judge_again(view: View, service: Service, change: ServiceChange, now: int) -> ServiceChange:
     """Return the record as it would be decided now."""
     found = verdict.judge(view, service, change, now)

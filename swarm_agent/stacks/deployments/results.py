@@ -104,13 +104,13 @@ def record(view: View, stack: Stack, now: int) -> Stack | None:
 def find_end(view: View, stack: Stack, now: int) -> DeploymentEnd | None:
     """Return how the reviewed stack's running deployment has ended; None while it is pending.
 
-    Services that a client has stopped or given other containers do not count.
+    It depends on all services that its client awaits, except those that someone has stopped or changed since.
     """
     last = stack.deployments[-1]
-    stored = get_results(last)
+    stored, present = get_results(last), _map_services(view, stack)
     own = [
         (not runs_once(view, service), stored[name].cause == Cause.DEPENDENCY, name)
-        for name, service in _map_services(view, stack).items()
+        for name, service in present.items()
         if name in last.before and name in stored
         if not (service.stopped_at or was_changed_since(last, name, service))
     ]
@@ -119,6 +119,15 @@ def find_end(view: View, stack: Stack, now: int) -> DeploymentEnd | None:
         if (result := stored[name]).state == FAILED:
             return DeploymentEnd(name, result.message, result.cause)
     is_pending = any(stored[name].state == PENDING for *_, name in own)
+    for name in last.released or ():
+        service = present.get(name)
+        if service is None or service.stopped_at or not history.has_deployed_run(last, service):
+            continue
+        is_scheduled = options(service.spec.labels).schedule is not None
+        change = None if is_scheduled else reading.read_request(view, service, last.at, now)
+        if change is not None and change.has_failed:
+            return DeploymentEnd(name, reading.describe_failure(view, service, change.message), change.cause)
+        is_pending = is_pending or (change is not None and change.is_pending)
     return None if is_pending or now < last.at + history.MIN_STEADY else DeploymentEnd()
 
 

@@ -36,6 +36,17 @@ def test_rollback_does_not_start_an_unproven_release_that_was_scaled_to_zero():
     assert judge.judge(Story(edits), judge.WAYS[:1]) is None
 
 
+def test_removal_that_fails_for_an_awaited_service_is_undone():
+    edits = (
+        Edit("add", ("db", Service())),
+        Edit("add", ("api", Service(image="crash:1"))),
+        Edit("deploy", ()),
+        Edit("drop", ("db",)),
+        Edit("deploy", ("prune", "rollback-on-failure")),
+    )
+    assert judge.judge(Story(edits), judge.WAYS[:1]) is None
+
+
 def test_seeds_that_failed_once_keep_their_stories():
     """After a change to the choice of edits, look for seeds that tell these stories again."""
     stories = repr([write_story(seed) for seed in ONCE_FAILED[:4]])

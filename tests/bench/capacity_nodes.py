@@ -11,6 +11,7 @@ from unittest import mock
 
 import msgspec
 import uvloop
+from msgspec.structs import replace
 
 from swarm_agent import daemon
 from swarm_agent.core.agent.session.session import SessionAgent
@@ -109,6 +110,9 @@ class Agent:
             self.tasks.setdefault(one.task.id, one.task.status)
             self.desired[one.task.id] = one.task.desired_state
             self._advance(one.task.id)
+            if (status := self.tasks[one.task.id]).ran_for < one.task.monitor:
+                self.tasks[one.task.id] = status = replace(status, ran_for=one.task.monitor)
+                self.session.report(one.task.id, status)
 
     def _advance(self, task_id):
         status, desired = self.tasks.get(task_id), self.desired.get(task_id)

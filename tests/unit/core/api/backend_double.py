@@ -179,8 +179,11 @@ class BackendDouble:
                 for t in self.store.tasks.all()
                 if t.node_id and t.status.state < t.desired_state and not t.status.state.terminal
             ]
-            if not told:
+            asked = [t for t in self.store.tasks.all() if t.ready and t.status.ran_for < t.monitor]
+            if not (told or asked):
                 return
+            for task in asked:
+                self.put(replace(task, status=replace(task.status, ran_for=task.monitor)))
             for task in told:
                 state = min(task.desired_state, TaskState.SHUTDOWN)
                 status = TaskStatus(state=state, timestamp=self.now(), started_at=self.now())

@@ -86,7 +86,8 @@ class Shop(BackendDouble):
         if task.status.state == TaskState.STARTING and (is_due or kind != "slow"):
             return report(state=TaskState.RUNNING, started_at=now)
         if task.status.state != TaskState.RUNNING or not is_due or kind not in ("exits", "crashes"):
-            return None
+            is_asked = task.status.ran_for < task.monitor
+            return replace(task.status, ran_for=task.monitor) if is_asked else None
         if kind == "exits":
             return report(state=TaskState.COMPLETE, finished_at=now, message_code=Cause.FINISHED.value)
         return report(state=TaskState.FAILED, finished_at=now, err="task: non-zero exit (3)")

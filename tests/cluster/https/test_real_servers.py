@@ -55,7 +55,8 @@ def test_closed_connections_fail_only_a_get_that_was_repeated(host):
     meter = host.agent.meter
     until(lambda: ("web", "") in meter.totals, "the first reading of the counters")
     failed = REQUESTS - len(send_load(host))
-    until(lambda: meter.totals["web", ""].requests == REQUESTS, "the route's counters")
+    until(lambda: meter.totals["web", ""].requests >= REQUESTS, "the route's counters")
+    assert meter.totals["web", ""].requests == REQUESTS, "curl has repeated a request itself"
     repeated = meter.totals["web", "task"].requests - REQUESTS
     assert failed <= repeated <= CLOSED_CONNECTIONS
 

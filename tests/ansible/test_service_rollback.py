@@ -24,7 +24,7 @@ def test_second_rollback_does_not_undo_the_first(swarm):
 
 def test_rollback_after_an_automatic_one_changes_nothing(swarm):
     swarm.declare("web:1", update_config={"failure_action": "rollback"})
-    assert "cannot converge" in swarm.declare("crashes:1", exclusive=False)["msg"]
+    assert "was rolled back" in swarm.declare("crashes:1", exclusive=False)["msg"]
     result = roll_back(swarm)
     assert (result.get("msg"), result["changed"]) == (None, False)
 

@@ -6,6 +6,7 @@ The record stays pending, so the change still succeeds if the obstacle is remove
 2. A task waits for a decision about its volume.
 3. A task waits for data on a node that is down, drained or removed. That is no obstacle while the node is in
    maintenance or has announced a restart, or while a failover, a move or another operation brings the data.
+   The same holds for a service that waits for such a task's service.
 4. The update has the failure action ``continue``, and waits for a job that has failed.
 """
 
@@ -43,13 +44,24 @@ def find_obstacle(view: View, service: Service, change: ServiceChange, now: int)
         return ChangeObstacle(state.update, Cause.REQUESTED.value, f"its update was {PAUSED_ON_REQUEST}")
     if state.reason == StateReason.VOLUME_DECISION:
         return ChangeObstacle(state.reason, Cause.VOLUME_HELD.value, state.obstacle)
-    for slot in state.slots if change.reason == StateReason.NO_NODE else ():
-        waits = [one.text for one in slot.task.reasons if one.code == "volume"]
-        if slot.reason == StateReason.NO_NODE and waits and _awaits_lost_node(view, service, slot.task):
-            return ChangeObstacle(slot.reason, Cause.NO_NODE.value, f"a task waits for its data: {waits[0]}")
+    if change.reason == StateReason.NO_NODE and (lost := _describe_lost_data(view, service, now)):
+        return ChangeObstacle(StateReason.NO_NODE, Cause.NO_NODE.value, f"a task waits for its data: {lost}")
+    is_held = any(slot.reason == StateReason.DEPENDENCY for slot in state.slots)
+    for other in dependencies.follow_unmet(view, service) if is_held else ():
+        if lost := _describe_lost_data(view, other, now):
+            message = f"it waits for service {other.spec.name}, which waits for its data: {lost}"
+            return ChangeObstacle(StateReason.DEPENDENCY, Cause.DEPENDENCY.value, message)
     if failure := _describe_failed_job(view, service, now):
         return ChangeObstacle(StateReason.DEPENDENCY_FAILED, Cause.DEPENDENCY.value, failure)
     return None
+
+
+def _describe_lost_data(view: View, service: Service, now: int) -> str:
+    for slot in classify_service(view, service, now).slots:
+        waits = [one.text for one in slot.task.reasons if one.code == "volume"]
+        if slot.reason == StateReason.NO_NODE and waits and _awaits_lost_node(view, service, slot.task):
+            return waits[0]
+    return ""
 
 
 def _describe_failed_job(view: View, service: Service, now: int) -> str:

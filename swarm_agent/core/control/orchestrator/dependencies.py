@@ -49,6 +49,16 @@ def unmet(view: View, service: Service, revision_id: str = "") -> str:
     return ""
 
 
+def follow_unmet(view: View, service: Service) -> list[Service]:
+    """Return the services that a service waits for, and those that these wait for."""
+    found = [service]
+    for one in found:
+        unmet = (wanted for wanted in options(one.spec.labels).depends_on if _unmet(view, one, wanted))
+        others = filter(None, (named_service(view, one, wanted.service) for wanted in unmet))
+        found += [other for other in others if all(other.id != known.id for known in found)]
+    return found[1:]
+
+
 def awaits_missing(view: View, service: Service) -> bool:
     """Return whether the first condition that the current revision waits for names no service."""
     depends_on = options(service.spec.labels).depends_on

@@ -105,7 +105,7 @@ def describe_rollback_risk(view: View, service: Service, restored: ServiceSpec) 
         return ""
     return (
         f"a new image of {service.spec.name} may have run on its data, which the old image may not read. "
-        f"Roll back yourself if it can, and permit automatic rollbacks with the label {INTERRUPTIBLE}=true"
+        f"If it can, declare the old image again. The label {INTERRUPTIBLE}=true permits automatic rollbacks"
     )
 
 

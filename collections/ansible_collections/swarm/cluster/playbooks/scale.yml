@@ -1,7 +1,7 @@
 ---
 # Makes the swarm match the inventory: as with site.yml, new hosts join, and hosts that changed their group are promoted or demoted. Nodes
 # that have left the inventory are drained and removed only if they are named: -e cluster_remove=host4,host5
-# Their removal precedes any restart of an agent.
+# Their removal precedes any restart of an agent. cluster_move_data equips only the hosts of the inventory.
 - name: Configure the hosts of the inventory
   ansible.builtin.import_playbook: site.yml
   vars:

@@ -13,6 +13,7 @@
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
     # This also reads the user's playbooks, to find the variables beside them that Ansible withholds from imported plays.
+    # It derives the implied settings too, such as swarm_agent_volumes from cluster_move_data.
     - name: Check the options
       swarm.cluster.swarm_inventory:
         playbook: "{{ cluster_checked_playbook }}"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import posixpath
 import tarfile
 from collections.abc import Iterable, Iterator
-from pathlib import PurePosixPath
 from typing import IO, Any, Self
 
 from swarm_agent.cli.client import Failed
@@ -43,25 +43,38 @@ class ChunkReader:
         return data[:size]
 
 
+def join_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the same bytes in larger chunks, because each write becomes a message between two agents."""
+    pending: list[bytes] = []
+    size = 0
+    for chunk in chunks:
+        pending.append(chunk)
+        size += len(chunk)
+        if size >= CHUNK:
+            yield b"".join(pending)
+            pending, size = [], 0
+    yield b"".join(pending)
+
+
 def read_members(stream: Any, *, has_root: bool) -> Iterator[Member]:
     """Yield entries that stay below the root if they are written in order. Raises Failed and TarError.
 
     Each follows its folder, and none leads through a link. ``has_root``: the first entry is the root.
     """
-    root = None if has_root else PurePosixPath()
+    root: list[str] | None = None if has_root else []
     folders, links = set[str]() if has_root else {"."}, set[str]()
     with tarfile.open(fileobj=stream, mode="r|", bufsize=_BUFFER, tarinfo=_StrictInfo) as archive:
         while info := archive.next():
             archive.members.clear()  # type: ignore[attr-defined]  # they would fill the memory
-            root = root or PurePosixPath(info.name)
-            info.name = _confine(info.name, root, links)
+            root = _split(info.name) if root is None else root
+            *parents, info.name = _confine(info.name, root, links)
             if info.islnk():
-                info.linkname = _confine(info.linkname, root, links)
+                info.linkname = _confine(info.linkname, root, links)[-1]
             if info.name in folders and info.isdir():
                 continue
             if info.name in folders or (info.islnk() and _get_parent(info.linkname) not in folders):
                 raise Failed(f"the archive's entry {info.name!r} conflicts with its other entries")
-            for parent in map(str, reversed(PurePosixPath(info.name).parents)):
+            for parent in parents:
                 if parent not in folders:
                     folders.add(parent)
                     yield make_folder(parent, info.mtime), None
@@ -74,12 +87,18 @@ def _get_parent(name: str) -> str:
     return posixpath.dirname(name) or "."
 
 
-def _confine(name: str, root: PurePosixPath, links: set[str]) -> str:
-    path = PurePosixPath(name)
-    if not (path.is_absolute() or ".." in path.parts or "\0" in name) and path.is_relative_to(root):
-        path = path.relative_to(root)
-        if links.isdisjoint(map(str, (path, *path.parents))):
-            return str(path)
+def _split(name: str) -> list[str]:
+    """A ``Path`` for each entry would cost more than writing a small file."""
+    return [part for part in name.split("/") if part not in ("", ".")]
+
+
+def _confine(name: str, root: list[str], links: set[str]) -> list[str]:
+    """Return the relative names of the root, of each folder on the way to an entry, and of the entry."""
+    parts = _split(name)
+    if not (name.startswith("/") or ".." in parts or "\0" in name) and parts[: len(root)] == root:
+        way = [".", *itertools.accumulate(parts[len(root) :], "{}/{}".format)]
+        if links.isdisjoint(way):
+            return way
     raise Failed(f"the archive's entry {name!r} could lead outside the destination")
 
 

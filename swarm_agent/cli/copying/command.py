@@ -138,7 +138,7 @@ def _upload(path: str, task: CopyTask, source: str, destination: str, arguments:
         place, mounts = CopyPlace(kind, resolved, bool(inner)), TaskMounts(table, volumes)
         target = paths.choose_target(source, destination, place, is_folder=is_folder)
         mounts.check_target(target.path, is_one_off=not task.id)
-        session.send(_encode_upload(members, target, mounts))
+        session.send(archives.join_chunks(_encode_upload(members, target, mounts)))
         session.read_reply()
         session.finish()
     _report(f"copied {source} to {task}:{target.path}")

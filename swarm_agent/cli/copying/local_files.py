@@ -1,4 +1,6 @@
 """This machine's side of a copy. All functions raise OSError."""
+# A Path for each file would cost more than copying a small one.
+# ruff: noqa: PTH101, PTH102, PTH118, PTH208, PTH211
 
 from __future__ import annotations
 
@@ -34,19 +36,21 @@ def inspect_destination(destination: str, name: str) -> CopyPlace:
 def read_tree(root: Path) -> Iterator[Member]:
     """Yield a file, or a folder and all that it contains, without following links."""
     with tarfile.open(fileobj=io.BytesIO(), mode="w") as describer:
-        pending = [root]
+        pending = [(str(root), ".")]
         while pending:
-            path = pending.pop()
-            if not path.is_symlink() and path.is_socket():
+            path, name = pending.pop()
+            info: tarfile.TarInfo | None = describer.gettarinfo(path, name)
+            if info is None:
                 print(escape_controls(f"warning: the socket {path} is not copied"), file=sys.stderr)
                 continue
-            info = describer.gettarinfo(path, str(path.relative_to(root)))
-            with path.open("rb") if info.isreg() else contextlib.nullcontext() as data:
+            with open(path, "rb", buffering=0) if info.isreg() else contextlib.nullcontext() as data:
                 yield info, data
                 if data and data.read(1):
                     warning = f"warning: {path} has grown, and only its first {info.size} bytes are copied"
                     print(escape_controls(warning), file=sys.stderr)
-            pending += sorted(path.iterdir(), reverse=True) if info.isdir() else ()
+            if info.isdir():
+                children, prefix = sorted(os.listdir(path), reverse=True), "" if name == "." else f"{name}/"
+                pending += [(os.path.join(path, child), prefix + child) for child in children]
 
 
 @contextlib.contextmanager
@@ -76,12 +80,12 @@ def write_tree(members: Iterable[Member], root: Path, *, keeps_owners: bool) -> 
     folders = []
     for info, data in members:
         check_type(info)
-        path = root / info.name
+        path = str(root) if info.name == "." else f"{root}/{info.name}"
         _create(path, (info, data), root)
         if keeps_owners:
             os.chown(path, info.uid, info.gid, follow_symlinks=False)
         if not (info.issym() or info.islnk()):
-            path.chmod(get_mode(info))
+            os.chmod(path, get_mode(info))
             os.utime(path, (info.mtime, info.mtime))
         if info.isdir():
             folders.append((path, info.mtime))
@@ -89,15 +93,15 @@ def write_tree(members: Iterable[Member], root: Path, *, keeps_owners: bool) -> 
         os.utime(path, (mtime, mtime))
 
 
-def _create(path: Path, member: Member, root: Path) -> None:
+def _create(path: str, member: Member, root: Path) -> None:
     info, data = member
     if data is not None:
-        with path.open("xb") as file:
+        with open(path, "xb") as file:
             shutil.copyfileobj(data, file, CHUNK)
     elif info.isdir():
-        path.mkdir()
+        os.mkdir(path)
     elif info.issym():
-        path.symlink_to(info.linkname)
+        os.symlink(info.linkname, path)
     elif info.islnk():
         os.link(root / info.linkname, path, follow_symlinks=False)
     else:

@@ -18,6 +18,7 @@ from swarm_agent.cli import lookup, one_off, tasks
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.copying import archives, command
 from swarm_agent.cli.copying.mounts import TaskMounts
+from swarm_agent.cli.copying.shell import ScriptSession
 
 PROGRAMS = ("sh", "tar", "readlink", "cat", "mkdir", "mv", "rm")
 BOTH_WAYS = pytest.mark.parametrize("way", ["in", "out"])
@@ -341,3 +342,18 @@ def test_error_of_another_tar_is_no_warning(web):
     web.replace_tar('[ "$1" = --version ] && echo "tar (busybox)" && exit; tar "$@"; echo denied >&2; exit 1')
     assert "denied" in web.copy("out", "src", "fresh")
     assert not Path("fresh").exists()
+
+
+def test_small_files_share_their_writes(web, monkeypatch):
+    sizes, send = [], ScriptSession.send
+
+    def record(session, chunks):
+        chunks = list(chunks)
+        sizes.extend(map(len, chunks))
+        send(session, chunks)
+
+    for number in range(300):
+        Path(f"src/{number}").write_text(str(number))
+    monkeypatch.setattr(ScriptSession, "send", record)
+    assert not web.copy("in", "src", "new")
+    assert (read_files("new"), len(sizes)) == (read_files("src"), 2)

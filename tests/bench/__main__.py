@@ -15,6 +15,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench scale`` compares thirty hosts, and one with 200 tasks (``scale``).
 ``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
 ``./run bench task`` compares the cost of an Ansible task with that of community.docker (``task``).
+``./run bench commands`` compares the CPU time of ``swarmctl`` with that of ``docker`` (``commands``).
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from devtools.hosts import releases
 from tests.bench import (
     api,
     capacity,
+    commands,
     dashboard,
     defaults,
     dispatcher,
@@ -321,6 +323,7 @@ def main() -> None:
         "encryption": encryption.main,
         "streams": streams.main,
         "task": task.main,
+        "commands": commands.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:
         alone(sys.argv[2:])

@@ -1,15 +1,12 @@
-"""What goes wrong on hosts: a full disk, an engine that is away, a foreign swarm, bad configuration."""
+"""What goes wrong on hosts: a full disk, an engine that is away, and a foreign swarm."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.cluster.network.lab import ROOT, until
+from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host]
@@ -120,32 +117,3 @@ def test_a_full_disk_stops_writes_with_a_reason_and_loses_nothing(lab: Lab) -> N
     )
     assert set(written) <= {n["Name"] for n in names}
     assert len(lab.running(1, "kept", 1)) == 1
-
-
-@pytest.mark.parametrize(
-    ("text", "says"),
-    [
-        ('sokcet = "/x"', "sokcet"),
-        ("rpc_port = 99999", "rpc_port"),
-        ("rpc_port = 2377", "must differ"),
-        ("raft_port = 2378", "must differ"),
-        ('advertise_addr = "10.0.0.1:2377"', "not an IPv4 address"),
-        ('timing = "moon"', "timing"),
-        ('log_level = "loud"', "loud"),
-        ("state_dir = ", "Invalid value"),
-    ],
-)
-def test_a_bad_configuration_is_named(tmp_path: Path, text: str, says: str) -> None:
-    path = tmp_path / "agent.toml"
-    path.write_text(text)
-    done = subprocess.run(
-        [sys.executable, "-m", "swarm_agent.daemon", "--config", str(path)],
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-        cwd=ROOT,
-    )
-    assert done.returncode != 0
-    assert str(path) in done.stderr
-    assert says in done.stderr

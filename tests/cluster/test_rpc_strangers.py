@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import os
 import resource
 import socket
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Self
 
 import msgspec
 import pytest
 
+from devtools.hosts.shell import stretch
 from swarm_agent.core.ca import ca, tls
 from swarm_agent.core.ca.ca import Subject
 from swarm_agent.core.ca.identity_files import NodeIdentity
@@ -30,7 +30,6 @@ from swarm_agent.core.rpc.messages import Beat, Hello, Leave, Nothing, Welcome
 DAY = 24 * 3600 * 10**9
 ROOT = Path(__file__).resolve().parents[2]
 PROCESS = Path(__file__).with_name("rpc_process.py")
-HELD_S = 0.02  # some thousand connections a second: without a pause, who gets in is left to chance
 
 
 def identity_of(root: RootCA, node_id: str = "w1", role: str = "worker") -> NodeIdentity:
@@ -119,7 +118,7 @@ async def say(call: Call, message: object) -> object:
 
 
 async def works(client: Client) -> None:
-    assert await client.unary("Leave", Leave(), 5.0) == Nothing()
+    assert await client.unary("Leave", Leave(), stretch(5)) == Nothing()
 
 
 async def gets_in(client: Client) -> None:
@@ -129,44 +128,39 @@ async def gets_in(client: Client) -> None:
         try:
             return await works(client)
         except SwarmError:
-            assert time.monotonic() - began < 60, "kept out"
+            assert time.monotonic() - began < stretch(60), "kept out"
             await asyncio.sleep(0.05)  # gRPC refuses calls at once until it is time to connect again
 
 
 async def until(condition: object, seconds: float, what: str) -> None:
     assert callable(condition)
-    deadline = time.monotonic() + seconds
+    deadline = time.monotonic() + stretch(seconds)
     while not condition():
         assert time.monotonic() < deadline, f"waited {seconds} s: {what}"
         await asyncio.sleep(0.05)
 
 
-class Storm:
-    """Threads that connect, hold for ``HELD_S`` and close, until it is over. ``data``: what each sends first."""
+async def storm(server: Process, data: bytes, has_begun: asyncio.Event) -> None:
+    """Open and close connections in waves, until it is cancelled. Each connection first sends ``data``.
 
-    def __init__(self, port: int, data: bytes = b"", threads: int = 2) -> None:
-        self._port, self._data = port, data
-        self._over = threading.Event()
-        self.connects = 0
-        self._threads = [threading.Thread(target=self._run) for _ in range(threads)]
-
-    def _run(self) -> None:
-        while not self._over.is_set():
-            held = connect(self._port, 100, self._data)
-            self.connects += len(held)
-            self._over.wait(HELD_S)
-            for one in held:
-                one.close()
-
-    def __enter__(self) -> Self:
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._over.set()
-        for thread in self._threads:
-            thread.join()
+    A member's call separates the waves, so the server sets the pace on any machine. A flood that is faster
+    than the server can lock out the members at its address, as the security design states.
+    """
+    member = server.client("pacer")
+    try:
+        await works(member)
+        for wave in itertools.count(1):
+            held = connect(server.port, 200, data)
+            try:
+                await works(member)
+            finally:
+                for one in held:
+                    one.close()
+            await works(member)
+            if wave == 5:
+                has_begun.set()
+    finally:
+        await member.close()
 
 
 def test_a_thousand_connections_that_say_nothing(server: Process) -> None:
@@ -213,15 +207,18 @@ def test_what_they_cost(server: Process) -> None:
 def test_a_member_gets_in_during_a_storm_from_its_own_address(server: Process, data: bytes) -> None:
     """Of one source the newest is served first: five in a row are not kept out."""
 
-    async def main(storm: Storm) -> None:
-        await until(lambda: storm.connects > 1000, 10, "a storm")
-        for round_ in range(5):
-            member = server.client(f"w{round_}")
-            await gets_in(member)
-            await member.close()
+    async def main() -> None:
+        has_begun = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            strangers = group.create_task(storm(server, data, has_begun))
+            await has_begun.wait()
+            for round_ in range(5):
+                member = server.client(f"w{round_}")
+                await gets_in(member)
+                await member.close()
+            strangers.cancel()
 
-    with Storm(server.port, data) as storm:
-        asyncio.run(main(storm))
+    asyncio.run(main())
 
 
 def test_the_certificate_of_now_is_shown(server: Process) -> None:

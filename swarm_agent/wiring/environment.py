@@ -17,6 +17,7 @@ from swarm_agent.data.node.volume_steps import StepExecutor
 from swarm_agent.data.node.volume_support import list_tools
 from swarm_agent.diagnostics.node.disk_usage import DiskSurvey, SurveyDisks
 from swarm_agent.diagnostics.node.firewall_watch import FirewallReader, ReadFirewall
+from swarm_agent.diagnostics.node.port_prober import TakeProbeStep, take_probe_step
 from swarm_agent.https.node.route_response import SendRequest, send_request
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.relay import Listen, listen_on_loopback
@@ -51,6 +52,9 @@ class FeatureEnvironment:
 
     read_firewall: ReadFirewall = field(default_factory=FirewallReader)
     """Reads the rules of the host's ufw or firewalld."""
+
+    take_probe_step: TakeProbeStep = take_probe_step
+    """Observes or sends the packets of a port probe."""
 
     inspect_path: InspectPath = inspect_path
     """Checks a path of this host, and creates the directory on request."""

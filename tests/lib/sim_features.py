@@ -32,6 +32,7 @@ def build_extensions(host):
         run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108
         disk_survey=lambda _: lambda: asyncio.sleep(0, ()),
         read_firewall=lambda: asyncio.sleep(0, host.firewall),
+        take_probe_step=lambda job: asyncio.sleep(5, host.name.encode() + b": " + job),
         inspect_path=host.inspect_path,
         read_mounted=lambda: host.mounted,
         folders=host.folders,

@@ -8,12 +8,13 @@ from swarm_agent.core.rpc.messages import (
     DataWanted,
     ExaminationWanted,
     PathsWanted,
+    PortProbeWanted,
     RemovedServices,
     VolumeSteps,
 )
 from swarm_agent.core.system.supervision import LoopFunction
 
-PartOrder = VolumeSteps | PathsWanted | DataWanted | RemovedServices
+PartOrder = VolumeSteps | PathsWanted | DataWanted | RemovedServices | PortProbeWanted
 """The leader's messages that the core only passes on."""
 
 

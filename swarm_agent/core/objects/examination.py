@@ -81,6 +81,7 @@ class Examination(Part, frozen=True, kw_only=True):
     state_index: int = 0  # the log entry of that digest, in a report that was not requested
     port: PortReport | None = None  # of the port that was asked about
     disk_consumers: tuple[DiskConsumer, ...] = ()  # largest first
+    probe: str = ""  # the JSON result of a ``PortProbeWanted``, which is then the only field
 
 
 def abridged(troubles: Iterable[Trouble]) -> tuple[Trouble, ...]:

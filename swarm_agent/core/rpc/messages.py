@@ -269,6 +269,13 @@ class ExaminationWanted(msgspec.Struct, frozen=True, tag="examination"):
     port: tuple[str, int] | None = None
 
 
+class PortProbeWanted(msgspec.Struct, frozen=True, tag="port-probe"):
+    """Take a step of a port probe, and call ``Examined`` with this id; level 16."""
+
+    request_id: str
+    job: str  # JSON, for ``shared/port_probe``
+
+
 class Leased(msgspec.Struct, frozen=True, omit_defaults=True, tag="leased"):
     """The manager was still the leader after it received the beat with this number. Sent only on request."""
 
@@ -349,6 +356,7 @@ Down = (
     | VolumeSteps
     | Probe
     | PathsWanted
+    | PortProbeWanted
     | DataWanted
     | RemovedServices
 )

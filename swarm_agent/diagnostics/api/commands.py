@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.core.api.extensions import CommandHandlers, QuestionHandlers
 from swarm_agent.core.objects import commands
-from swarm_agent.diagnostics.api import examination, mute_writes, notification_writes, why
+from swarm_agent.diagnostics.api import examination, mute_writes, notification_writes, port_probes, why
 
 QUESTIONS: QuestionHandlers = {
     commands.ExplainService: why.explain,
@@ -12,6 +12,7 @@ QUESTIONS: QuestionHandlers = {
 COMMANDS: CommandHandlers = {
     commands.Examine: examination.examine,
     commands.TraceRequest: examination.trace,
+    commands.ProbePorts: port_probes.probe,
     commands.MuteFinding: mute_writes.mute,
     commands.UnmuteFinding: mute_writes.unmute,
     commands.ConfigureNotifications: notification_writes.configure,

@@ -41,6 +41,7 @@ class DashboardModule:
 diagnostic_views = ManagerModule("diagnostics.api.diagnostic_views")
 explain = ManagerModule("diagnostics.api.explain")
 mutes = ManagerModule("diagnostics.api.mutes")
+port_probes = ManagerModule("diagnostics.api.port_probes")
 notification_views = ManagerModule("diagnostics.api.notification_views")
 notifications = ManagerModule("diagnostics.api.notifications")
 overview = ManagerModule("diagnostics.views.overview")
@@ -65,6 +66,9 @@ ROUTES = (
           "List the current findings", diagnostic_views.FindingsView),
     route(LEADER, ADMIN, "GET /swarm-agent/ports/{id}/trace", explain.parse_trace,
           "Trace a request to a published port", [diagnostic_views.HopView], query=("client", "protocol")),
+    route(LEADER, ADMIN, "POST /swarm-agent/port-probes", port_probes.parse_probe,
+          "Have nodes probe the ports of a new host; for the collection only", port_probes.PortProbeView,
+          takes=port_probes.PortProbeRequest),
     route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/mutes", mutes.list_,
           "List muted findings", [diagnostic_views.MuteView]),
     route(LEADER, ADMIN, "POST /swarm-agent/mutes", mutes.parse_mute,

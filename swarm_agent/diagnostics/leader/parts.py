@@ -97,6 +97,9 @@ class Diagnostics(ManagerPart):
         diagnosis, left = await asyncio.gather(examining, self._find_unmounted())
         return diagnosis._replace(findings=(*diagnosis.findings, *left))
 
+    async def probe_ports(self, jobs: dict[str, str]) -> dict[str, str]:
+        return await self._examiner.probe(self._replica.must_lead().dispatcher, self._manager.new_id(), jobs)
+
     async def _find_unmounted(self) -> list[Finding]:
         """This is not among the leader's standing findings, because the nodes have to measure the volumes."""
         term = self._replica.must_lead()

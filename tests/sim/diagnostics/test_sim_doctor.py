@@ -244,6 +244,19 @@ def test_what_is_muted_at_one_manager_is_muted_at_all() -> None:
         sim.run(story(sim.cluster))
 
 
+def test_port_probe_is_passed_to_the_nodes_that_respond() -> None:
+    async def story(cluster: SimCluster) -> None:
+        await cluster.start(2, 2)
+        ids = {node["Description"]["Hostname"]: node["ID"] for node in await cluster.api("GET", "/nodes")}
+        await cluster.hosts["w2"].kill()
+        jobs = {"unknown": "job", **{ids[name]: f"job of {name}" for name in ("m2", "w1", "w2")}}
+        answer = await cluster.api("POST", "/swarm-agent/port-probes", {"Jobs": jobs})
+        assert answer["Results"] == {ids[name]: f"{name}: job of {name}" for name in ("m2", "w1")}
+
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))
+
+
 def test_a_request_is_followed_to_the_task_that_does_not_answer() -> None:
     async def story(cluster: SimCluster) -> None:
         async def ends(port: int) -> list[tuple[str, str]]:

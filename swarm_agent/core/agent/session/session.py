@@ -57,6 +57,7 @@ from swarm_agent.core.rpc.messages import (
     PathsWanted,
     Pausing,
     Piece,
+    PortProbeWanted,
     Probe,
     ProbeReply,
     RemovedServices,
@@ -109,7 +110,9 @@ class Orders(Protocol):
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None: ...
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
-    def pass_on(self, order: VolumeSteps | PathsWanted | DataWanted | RemovedServices) -> None: ...
+    def pass_on(
+        self, order: VolumeSteps | PathsWanted | DataWanted | RemovedServices | PortProbeWanted
+    ) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
@@ -501,7 +504,7 @@ class SessionAgent:
                 case PathsWanted(request_id):
                     self._paths_request = request_id
                     self._orders.pass_on(message)
-                case DataWanted() | RemovedServices():
+                case DataWanted() | RemovedServices() | PortProbeWanted():
                     self._orders.pass_on(message)
                 case LogsWanted():
                     self._orders.logs_wanted(message)

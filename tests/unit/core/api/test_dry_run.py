@@ -110,6 +110,7 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/drafts/x",
         "/swarm-agent/drafts/x/(?P<path>.+)",
         "/swarm-agent/volumes/x/restore-plan",
+        "/swarm-agent/port-probes",
         "/swarm-agent/rebalance",
         "/swarm-agent/departures",  # takes plan=1
         "/swarm-agent/state-backup",

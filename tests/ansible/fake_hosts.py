@@ -22,10 +22,10 @@ class FakeRun(NamedTuple):
 
 
 def write_members(folder, nodes, services=1, **results):
-    """Make the hosts that are named like these nodes' IDs members without drift."""
+    """Make the hosts that are named like these nodes' IDs members that need no change."""
+    reachable = {"ManagerStatus": {"Reachability": "reachable"}}
+    nodes = [reachable | node if node["Spec"]["Role"] == "manager" else node for node in nodes]
     results["swarm_info"] = {"nodes": nodes, "service_count": services}
-    results["swarm_drift_info"] = {"differences": [], "has_work": False}
-    results["swarm_drift_info"] |= {"node_as_desired": True, "proxy_as_desired": True}
     for node in nodes:
         swarm = {"manager": node["Spec"]["Role"] == "manager", "state": "active", "reason": ""}
         results[f"{node['ID']} swarm_host_info"] = {"swarm": swarm | {"node_id": node["ID"]}}

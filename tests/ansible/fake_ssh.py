@@ -4,17 +4,21 @@ Run as a program, it records each module and each probe in the file ``calls`` of
 The file ``results.json`` there may have the results of modules, by module or by "HOST MODULE".
 Its key "HOST MODULE N" applies only to the Nth such call. A result with ``unreachable`` ends the connection.
 The calls of the modules that it lists under "record arguments" are recorded with all their arguments.
+The result of "swarm_host_plan" is that of the first step in the comparison; the others find nothing.
 """
 
 import ast
+import base64
 import json
 import os
 import re
 import signal
 import sys
 import time
+import zlib
 from pathlib import Path
 
+COMPARISON = "swarm_host_plan"
 SWARMS = {
     "worker": {"manager": False},
     "blank": {"manager": False, "state": "inactive"},
@@ -22,6 +26,11 @@ SWARMS = {
     "leaderless": {"reason": "the swarm does not have a leader"},
 }
 ACTIVE = {"there": True, "state": "active", "enabled": True, "process": None}
+USUAL_RESULTS = {
+    "swarm_smoke_network": {"name": "test"},
+    "swarm_program": {"wanted": "new"},
+    "swarm_member": {"action": "none", "manager": False},
+}
 FIT_FOR_AGENT = {
     "machine": "x86_64",
     "bits": 64,
@@ -31,8 +40,10 @@ FIT_FOR_AGENT = {
     "platform": {"has_repository": False, "has_engine": True},
     "kernel": {"wireguard": True},
     "units": {"swarm-agent.service": ACTIVE},
-    "proxy": {"installed": False, "present": True, "version": [3, 0], "users": []},
+    "proxy": {"installed": False, "present": True, "configured": True, "version": [3, 0], "users": []},
     "address": "192.0.2.1",
+    "firewall": {"active": []},
+    "metadata": {"cloud": "", "is_open": False},
     "selinux": False,
     "unfinished_upgrade": False,
     "migration": {"is_due": False, "is_unfinished": False, "has_started": False},
@@ -43,21 +54,27 @@ FIT_FOR_AGENT = {
 
 def build_facts(kind):
     engine = {"answers": True, "version": "28.5.2", "unit": ACTIVE, "socket": "/var/run/docker.sock"}
-    engine |= {"taken_up": None, "aside": False, "driver": "overlay2", "root": "/var/lib/docker"}
+    engine |= {
+        "taken_up": None,
+        "socket_unit": True,
+        "aside": False,
+        "driver": "overlay2",
+        "root": "/var/lib/docker",
+    }
     engine |= {"containerd_store": False, "pools": [], "pools_lost": False, "running": 0, "containers": 0}
     return {
         **FIT_FOR_AGENT,
         "time": time.time() + 3600 * (kind == "skewed"),
         "root": kind != "unprivileged",
         "systemd": True,
-        "daemon_json": {"error": "", "settings": {}},
+        "daemon_json": {"error": "", "settings": {}, "reverted": {}},
         "metrics": {"conflicts_with_engine": False, "blocks_engine": False, "users": [], "address": ""},
         "engine": {**engine, "swarm": "active" if kind == "guest" else "inactive"},
         "swarm": {"manager": True, "state": "active", "reason": "", "node_id": "", **SWARMS.get(kind, {})},
         "stored": {"node_id": "", "role": ""},
         "hostname": kind,
         "addresses": {},
-        "smoke_test": {"passed": True},
+        "smoke_test": {"passed": True, "record": "/record"},
         "confinement": {"namespaces": True, "memory_cgroup": True, "user_namespace": False},
         "programs": {},
         "ufw_closed": [],
@@ -73,28 +90,58 @@ def count_calls(host, name):
     return sum(json.loads(line)[:2] == [host, name] for line in Path("calls").read_text().splitlines())
 
 
-def run_module(host, kind):
-    text = sys.stdin.read()
-    name = re.search(r"(?:plugins|ansible)\.modules\.(\w+)", text)[1]
-    arguments = {key: f'"{key}": true' in text for key in ("new_swarm", "_ansible_check_mode")}
-    results = json.loads(Path("results.json").read_text()) if Path("results.json").exists() else {}
-    if name == "swarm_settings" or name in results.get("record arguments", ()):
-        sent = json.loads(ast.literal_eval(re.search(r"""'{"ANSIBLE_MODULE_ARGS".*'""", text)[0]))
-        arguments = {key: value for key, value in sent["ANSIBLE_MODULE_ARGS"].items() if key[0] != "_"}
+def read_results():
+    return json.loads(Path("results.json").read_text()) if Path("results.json").exists() else {}
+
+
+def respond(host, kind, name, arguments):
     record(host, name, arguments)
     if kind == "hung":
-        os.kill(
-            os.getppid(), signal.SIGALRM
-        )  # as the task's timeout does; without one, Ansible's worker dies
-        return
-    result = {}
+        os.kill(os.getppid(), signal.SIGALRM)  # as the task's timeout does; without one, the worker dies
+        sys.exit()
+    result, results = dict(USUAL_RESULTS.get(name, {})), read_results()
     for key in (name, f"{host} {name}", f"{host} {name} {count_calls(host, name)}"):
         result |= results.get(key, {})
     if result.get("unreachable"):
         sys.exit(255)
     if name == "swarm_host_info" and not result.get("failed"):
         result = {"ansible_facts": {"cluster_host": {**build_facts(kind), **result}}}
-    print(json.dumps({"changed": False, **result}))
+    return {"changed": False, **result}
+
+
+def run_steps(host, kind, request):
+    """Each module of a launcher's call counts as a call of its own, except in the plan's comparison."""
+    steps, results = request["steps"], []
+    if request["check_mode"] and len(steps) > 1 and steps[0]["module"] == "swarm_program":
+        files = [one for step in steps if step["module"] == "swarm_files" for one in step["params"]["files"]]
+        is_recorded = COMPARISON in read_results().get("record arguments", ())
+        found = respond(host, kind, COMPARISON, {"files": files} if is_recorded else {})
+        return {"steps": [{"wanted": "new", **found}, *[{}] * (len(steps) - 1)]}
+    for step in steps:
+        arguments = {"new_swarm": False, "_ansible_check_mode": request["check_mode"]}
+        if step["module"] in read_results().get("record arguments", ()):
+            arguments = {key: value for key, value in step["params"].items() if value is not None}
+        results.append(respond(host, kind, step["module"], arguments))
+        if results[-1].get("failed"):
+            break
+    return {"steps": results}
+
+
+def run_module(host, kind):
+    text = sys.stdin.read()
+    if packed := re.search(r'"request": "([^"]+)"', text):
+        request = json.loads(zlib.decompress(base64.b64decode(packed[1])))
+        return (
+            run_steps(host, kind, request)
+            if "steps" in request
+            else respond(host, kind, "swarm_launcher", {})
+        )
+    name = re.search(r"(?:plugins|ansible)\.modules\.(\w+)", text)[1]
+    arguments = {key: f'"{key}": true' in text for key in ("new_swarm", "_ansible_check_mode")}
+    if name == "swarm_settings" or name in read_results().get("record arguments", ()):
+        sent = json.loads(ast.literal_eval(re.search(r"""'{"ANSIBLE_MODULE_ARGS".*'""", text)[0]))
+        arguments = {key: value for key, value in sent["ANSIBLE_MODULE_ARGS"].items() if key[0] != "_"}
+    return respond(host, kind, name, arguments)
 
 
 def main():
@@ -117,7 +164,7 @@ def main():
         record(host, "file")
         print("{}")
     elif "python" in command:
-        run_module(host, kind)
+        print(json.dumps(run_module(host, kind)))
 
 
 if __name__ == "__main__":

@@ -245,7 +245,7 @@ def test_every_playbook_checks_its_options() -> None:
             used += "".join(
                 p.read_text()
                 for p in (*playbooks.glob("_*.yml"), *playbooks.glob("*/*.yml"))
-                if p.name in used
+                if p.name in used or f"- {p.stem}  #" in used
             )
         assert [option for option in options if option not in used] == [], name
 

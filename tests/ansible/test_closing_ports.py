@@ -179,5 +179,5 @@ def test_playbooks_stop_with_the_remedy_for_each_such_state(tmp_path, playbook, 
     assert run.code
     assert [remedy for remedy in states if remedy not in run.output] == [], run.output
     assert "On exempt" not in run.output
-    looks = {"probe", "swarm_host_info", "swarm_upgrade_info", "swarm_drift_info", "swarm_info"}
+    looks = {"probe", "swarm_host_info", "swarm_upgrade_info", "swarm_host_plan", "swarm_info"}
     assert {call[1] for call in run.list_calls()} <= looks

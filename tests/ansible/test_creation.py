@@ -30,7 +30,7 @@ SWARM = {
 }
 FAULTS = {"fails": {"failed": True, "msg": "injected fault"}, "is lost": {"unreachable": True}}
 # The first manager's calls, from the preflight checks to the swarm's nodes at the end of its role.
-STEPS = ["swarm_host_info 1", "swarm_host_info 2", "swarm_member 1", "swarm_info 1", "swarm_node 1"]
+STEPS = ["swarm_host_info 1", "swarm_member 1", "swarm_info 1", "swarm_node 1"]
 
 
 def create(folder, **faults):
@@ -69,19 +69,14 @@ def test_first_run_has_few_tasks_and_module_runs(tmp_path):
     }
     (tmp_path / "results.json").write_text(json.dumps(results))
     run = run_playbook(tmp_path, f"{HOSTS}[managers]\nblank-2 swarm_node_labels={{}}", "swarm.cluster.site")
-    each = [
-        "swarm_host_info",
-        "swarm_engine_settings",
-        "swarm_program",
-        "swarm_files",
-        "lineinfile",
-        "swarm_unit",
-    ]
-    each += ["swarm_host_info", "swarm_member", "swarm_smoke_test"]
-    modules = Counter(each * 4) + Counter(swarm_info=3, swarm_node=2, swarm_smoke_network=4)
+    each = ["swarm_host_info", "swarm_engine_settings", "swarm_files", "swarm_unit"]
+    each += ["swarm_program", "swarm_files", "swarm_unit", "swarm_member", "swarm_smoke_test"]
+    modules = Counter(each * 4) + Counter(
+        swarm_host_info=1, swarm_info=3, swarm_node=2, swarm_smoke_network=2
+    )
     assert (run.code, Counter(what for _host, what in run.list_calls())) == (0, modules)
     # Each task costs the controller a process for each host, also if it is skipped.
-    assert sum(line.startswith("TASK [") for line in run.lines) <= 142
+    assert sum(line.startswith("TASK [") for line in run.lines) <= 50
 
 
 @LONG

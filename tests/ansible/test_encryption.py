@@ -208,7 +208,7 @@ def run_unencrypted(folder, state, playbook, *words, workers="", **results):
     nodes = [build_node("m1", "manager"), build_node("old", State="down")]
     write_members(folder, nodes, swarm_port_probe=host, **results)
     written = json.loads((folder / "results.json").read_text())
-    written["m1 swarm_host_info"]["swarm"]["encryption"] = state
+    written["m1 swarm_host_info"]["swarm"]["encryption"] = written["swarm_info"]["encryption"] = state
     (folder / "results.json").write_text(json.dumps(written))
     return run_playbook(folder, f"[managers]\nm1\n[workers]\n{workers}", f"swarm.cluster.{playbook}", *words)
 

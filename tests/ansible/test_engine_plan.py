@@ -21,7 +21,7 @@ def build_host(applied, *, has_agent=True, **engine):
     usual = {**CLASSIC, "pools": [], "pools_lost": False, "containers": 1, "running": 0}
     return {
         "engine": {**usual, "taken_up": {"settings": applied, "current": True}, **engine},
-        "daemon_json": {"settings": applied},
+        "daemon_json": {"settings": applied, "reverted": applied},
         "units": {"swarm-agent.service": {"there": has_agent}},
     }
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _engine_record, _process
 from ansible_collections.swarm.cluster.plugins.modules import swarm_engine_settings
 
 OURS = {"live-restore": True, "log-driver": "local"}
@@ -155,7 +155,8 @@ def test_unlisted_settings_are_restored_except_for_storage(tmp_path, run, capsys
     run(settings=settings, certificates=[{"name": "registry:5000", "content": "PEM"}])
     fewer = {"settings": {"live-restore": True}, "purge": True}
     expected = {"log-driver": "syslog", "mtu": 1400, "live-restore": True, "data-root": "/srv/docker"}
-    assert run(check=True, **fewer)["merged"] == expected
+    reverted = _engine_record.revert(json.loads(path.read_text()), str(next(tmp_path.rglob("*before.json"))))
+    assert reverted | fewer["settings"] == expected
     assert run(**fewer)["settings"] == ["debug", "log-driver"]
     assert json.loads(path.read_text()) == expected
     assert "data-root is no longer in swarm_engine_settings" in capsys.readouterr().out

@@ -27,7 +27,7 @@ def list_tasks(name):
 )
 def test_agent_restarts_before_the_socket_moves(entry, restart):
     steps = [
-        "Link the engine's future socket to its present one",
+        "Write the configuration and the units, and start a new agent",
         restart,
         "Restart the engine's socket",
         "Update the Docker socket link",

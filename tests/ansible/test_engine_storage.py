@@ -25,7 +25,11 @@ def build_templar(engine, applied, stated, edited=None):
         "pools": [],
         "pools_lost": False,
     }
-    host = {"engine": usual | engine, "daemon_json": {"settings": applied if edited is None else edited}}
+    host = {
+        "engine": usual | engine,
+        "missing": [],
+        "daemon_json": dict.fromkeys(("settings", "reverted"), applied if edited is None else edited),
+    }
     variables |= {"swarm_engine_settings": stated, "ansible_facts": {"cluster_host": host}}
     return create_templar(variables, "swarm_engine_plan")
 

@@ -15,7 +15,7 @@ from tests.lib.ansible_modules import run_module
 pytestmark = pytest.mark.slow
 
 # The hosts that are still in a play have all passed its task that gathers facts.
-FRESH = r"swarm_(inspected|working_managers|manager_seen)|(?<!reject\('in', )ansible_play_(hosts|batch)\b"
+FRESH = r"swarm_inspected|(?<!reject\('in', )ansible_play_(hosts|batch)\b"
 
 
 def list_strings(value):
@@ -43,9 +43,9 @@ def test_only_our_own_fact_is_read_and_no_variable_is_cached():
 def test_plugins_read_facts_through_one_function():
     paths = COLLECTION.glob("plugins/*/*.py")
     readers = {path.stem for path in paths if '"ansible_facts"' in path.read_text()}
-    # The port probe reads only the hosts of their play. pipelining has a fact of its own.
+    # The port probe reads only its play's hosts. pipelining has its own fact, and launching passes facts on.
     readers -= {"variable_check", "variable_references", "workload_variables"}  # the facts of users' settings
-    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe", "pipelining"}
+    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe", "pipelining", "launching"}
 
 
 def test_only_facts_of_this_run_are_selected():
@@ -70,7 +70,7 @@ def test_manager_with_cached_facts_is_queried(tmp_path, monkeypatch):
         "new",
         {"import_role": {"name": "swarm.cluster.swarm_manager", "tasks_from": "find.yml"}},
         {"assert": {"that": "hostvars.old.ansible_facts.cluster_host is defined"}},
-        {"assert": {"that": "'old' in swarm_manager_unreached"}},
+        {"assert": {"that": "'old' in swarm_manager_responses.unreached"}},
     )
 
 

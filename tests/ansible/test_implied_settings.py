@@ -44,7 +44,7 @@ def run_site(folder, inventory, *words):
     (folder / "group_vars").mkdir()
     (folder / "group_vars/managers.yml").write_text(json.dumps(DECLARED))
     nodes = [build_node("m1", "manager"), build_node("w1", "worker"), build_node("w2", "worker")]
-    write_members(folder, nodes, **{"record arguments": ["swarm_drift_info"]})
+    write_members(folder, nodes, **{"record arguments": ["swarm_host_plan"]})
     return run_playbook(folder, inventory, "swarm.cluster.site", *words)
 
 
@@ -52,7 +52,7 @@ def run_site(folder, inventory, *words):
 def test_hosts_get_what_the_managers_declare_unless_they_state_otherwise(tmp_path):
     inventory = "[managers]\nm1\n[workers]\nw1\nw2 swarm_agent_volumes=false swarm_agent_ssh_account=ci"
     run = run_site(tmp_path, inventory, "--limit=workers", "--tags=agent")
-    sent = {host: read_settings(one["files"]) for host, what, one in run.calls if what == "swarm_drift_info"}
+    sent = {host: read_settings(one["files"]) for host, what, one in run.calls if what == "swarm_host_plan"}
     assert (run.code, sent) == (0, {"w1": (True, "swarm"), "w2": (False, "ci")})
 
 

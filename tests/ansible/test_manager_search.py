@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.filter.swarm_known_managers import list_known_managers
+from ansible_collections.swarm.cluster.plugins.filter.swarm_possible_managers import list_possible_managers
 from ansible_collections.swarm.cluster.plugins.filter.swarm_possible_members import list_possible_members
 from ansible_collections.swarm.cluster.plugins.filter.swarm_responses import sort_responses
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
@@ -30,8 +30,11 @@ def test_found_manager_precedes_those_of_this_runs_facts():
         "cached": build_variables("active", manager=True, run_id="earlier"),
         "outside": {},
     }
-    assert list_known_managers(hostvars, hostvars, found_by=hostvars) == ["new", "seen"]
-    assert list_known_managers(hostvars, hostvars) == ["seen"]
+    hostvars["demoted"] = hostvars["seen"]
+    groups = {"managers": ["cached", "seen", "new", "blank"], "absent": ["outside"], "workers": ["demoted"]}
+    found = list_possible_managers(hostvars, groups)
+    assert found["all"] == ["new", "seen", "cached", "outside", "demoted"]
+    assert set(found["known"]) == {"new", "seen", "demoted"}
 
 
 def test_active_hosts_and_stored_members_outside_the_play_may_be_members():
@@ -48,11 +51,11 @@ def test_responses_are_sorted():
     results = [
         {"item": "lost", "unreachable": True, "msg": "no route"},
         {"item": "stopped", "state": "absent", "member": True, "manager": False, "reason": "refused"},
-        {"item": "working", "state": "active", "member": True, "manager": True, "reason": ""},
+        {"item": "working", "state": "active", "member": True, "manager": True, "nodes": [{}]},
         {"item": "later", "skipped": True},
     ]
     assert sort_responses({"results": results}) == {
-        "managers": ["working"],
+        "swarm": results[2],
         "members": ["stopped", "working"],
         "unreached": ["lost"],
         "reasons": ["lost: no route", "stopped: refused", "working: no answer"],
@@ -66,7 +69,11 @@ def test_responses_are_sorted():
     [
         ("blank-1 dead-2", {}, "no manager responds, but dead-2 cannot be reached"),
         ("blank-1 blank-2", {"state": "absent", "member": True}, "but blank-2 may be members of a swarm"),
-        ("blank-1 blank-2", {"state": "active", "manager": True}, "unchanged. blank-2: no answer. Get more"),
+        (
+            "blank-1 blank-2",
+            {"state": "active", "member": True, "manager": True},
+            "but blank-2 may be members",
+        ),
     ],
 )
 def test_manager_outside_the_run_prevents_a_new_swarm(tmp_path, managers, response, error):

@@ -8,12 +8,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _metadata
 from swarm_agent.core.objects.labels import metadata_services
 from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.test_objects import Modules, play
+from tests.ansible.test_site_summary import build_node
 from tests.unit.core.api.test_swarmctl_calls import create
 
 INVENTORY = "[managers]\nm1\n[workers]\nworker-1\n"
 OPEN = {"cloud": "Amazon EC2", "is_open": True}
 STOP = "is a cloud's host (Amazon EC2)"
-READS = ("probe", "swarm_migration", "stat")
+READS = ("swarm_host_plan", "probe", "swarm_migration", "stat")
 
 
 @pytest.mark.parametrize(
@@ -109,10 +110,13 @@ def run(tmp_path, playbook, *words, metadata=OPEN, manager="m1", has_leader=True
             "member": False,
             "manager": False,
         },
-        "swarm_drift_info": {"differences": ["program"], "has_work": True},
+        "swarm_host_plan": {"changed": True},
         "swarm_migration": {"nodes": [], "leased": []},
         "swarm_settings": {"failed": True, "msg": "the end of this test"},
     }
+    if has_leader:
+        results["swarm_info"] = {"nodes": [build_node("m1", "manager"), build_node("worker-1")], **swarm}
+        results["worker-1 swarm_host_info"]["swarm"] = swarm | {"manager": False, "node_id": "worker-1"}
     (tmp_path / "results.json").write_text(json.dumps(results))
     return run_playbook(tmp_path, INVENTORY.replace("m1", manager), f"swarm.cluster.{playbook}", *words)
 

@@ -6,7 +6,7 @@ import re
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client import release_check
-from ansible_collections.swarm.cluster.plugins.plugin_utils import migration_plan
+from ansible_collections.swarm.cluster.plugins.plugin_utils import migration_plan, site_plan
 from ansible_collections.swarm.cluster.plugins.plugin_utils.migration_plan import SwarmSurvey
 
 from devtools import released
@@ -15,7 +15,7 @@ from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.test_playbooks import COLLECTION
 
 OLD, PREVIOUS, NEW = "0.9.0+a", "0.13.0+a", "0.14.0+a"
-LOOKS = ("probe", "swarm_host_info", "swarm_info", "swarm_upgrade_info", "swarm_drift_info")
+LOOKS = ("probe", "swarm_host_info", "swarm_info", "swarm_upgrade_info", "swarm_host_plan")
 
 
 def build_node(name, version, state="ready"):
@@ -137,7 +137,8 @@ def test_collection_and_agent_agree_on_the_previous_release():
     assert _upgrade.PREVIOUS_COMMIT == released.LATEST
     assert all(released.RECORDED[step.commit] == step.level for step in migration_plan.STEPS)
     assert features.compute_level(0, _upgrade.PREVIOUS_NAME) == features.PREVIOUS == release_check.PREVIOUS
-    assert f"int < {features.PREVIOUS}\n" in (COLLECTION / "roles/swarm_agent/tasks/pin.yml").read_text()
+    assert f"int < {features.PREVIOUS} " in (COLLECTION / "roles/swarm_agent/vars/main.yml").read_text()
+    assert site_plan.RELAY_LEVEL == features.CURRENT
 
 
 @pytest.mark.slow

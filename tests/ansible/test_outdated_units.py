@@ -1,4 +1,4 @@
-"""The role restarts the processes that the drift module considers outdated."""
+"""The role restarts the processes that are older than their program or files."""
 
 import hashlib
 import json

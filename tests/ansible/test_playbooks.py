@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,18 +37,18 @@ def test_no_task_file_has_the_name_of_a_playbook() -> None:
 def test_the_first_play_is_about_the_inventory_and_none_about_somebody_elses_hosts() -> None:
     (imported,) = yaml.safe_load((ROOT / "site.yml").read_text())
     assert imported["ansible.builtin.import_playbook"] == "swarm.cluster.site"
-    _check, *plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
-    assert plays[0]["name"] == "Check the inventory"
-    assert all("lookup('swarm.cluster.swarm_group'" in play["hosts"] for play in plays if "hosts" in play)
+    check, *plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
+    assert check["ansible.builtin.import_playbook"] == "internal/check.yml"
+    assert all(re.search(r"'swarm.cluster.swarm_(group|planned)'", play["hosts"]) for play in plays)
 
 
-def test_the_outline_of_site_depends_only_on_the_inventory() -> None:
-    """No import is computed, no play's hosts depend on a result, and one tag is a template."""
-    paths = [COLLECTION / "playbooks/site.yml", *COLLECTION.glob("playbooks/internal/*.yml")]
-    entries = [entry for path in paths for entry in tasks(yaml.safe_load(path.read_text()))]
-    assert not [one for one in entries if "{{" in one.get("ansible.builtin.import_playbook", "")]
-    assert not [one for one in entries if "cluster_" in one.get("hosts", "")]
-    assert len({str(one["tags"]) for one in entries if "{{" in str(one.get("tags"))}) == 1
+@pytest.mark.parametrize("role", ["engine", "agent"])
+def test_reset_removes_each_declared_file(role: str) -> None:
+    """Its list is separate, because it also has the files of earlier releases."""
+    variables = yaml.safe_load((COLLECTION / f"roles/swarm_{role}/vars/main.yml").read_text())
+    removal = (COLLECTION / "playbooks/tasks/leave.yml").read_text()
+    paths = [one["path"] for one in variables[f"swarm_{role}_files"] if one["path"].startswith("/")]
+    assert [path for path in paths if path not in removal and not path.startswith("/etc/swarm-agent/")] == []
 
 
 def test_nothing_is_restored_beside_a_swarm_that_lives() -> None:

@@ -5,8 +5,8 @@ import yaml
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
 from ansible_collections.swarm.cluster.plugins.action import swarm_port_probe
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.port_probe.steps import list_other_tables
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall
-from ansible_collections.swarm.cluster.plugins.modules.swarm_port_probe import list_other_tables
 from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, port_verdict
 
 from swarm_agent.core.config import AgentConfig
@@ -66,6 +66,23 @@ def test_pairs_grow_linearly():
     workers = [f"w{number}" for number in range(500)]
     assert len(plan(["m1", *workers], workers)["pairs"]) == 4 * 500
     assert plan(["w7"], workers, playing=["w7"])["delegates"] == {"w7": ["w7", "m1", "w10", "w8", "w9"]}
+
+
+def test_members_are_probed_through_one_manager_unless_a_firewall_changes():
+    workers, relay = ("w1", "w2", "new"), {"manager": "m1", "nodes": {"m1": "M1", "w1": "W1"}}
+    planned = plan(["new"], workers, playing=["new"], relay=relay)
+    assert (planned["delegates"], planned["relay"]["nodes"]) == ({"new": ["new", "m1", "w2"]}, {"w1": "W1"})
+    assert plan(["new"], workers, playing=["new"], opening=["w2"], relay=relay)["relay"] == {}
+
+
+@pytest.mark.parametrize(
+    ("result", "expected"),
+    [({"relayed": {"W1": {"seen": []}}}, {"seen": []}), ({"msg": "no route"}, {"error": "no route"})],
+)
+def test_relayed_result_counts_as_that_of_its_host(result, expected):
+    planned = plan(["new"], ("w1", "new"), playing=["new"], relay={"manager": "m1", "nodes": {"w1": "W1"}})
+    variables = {"hostvars": {"new": {"seen": {"results": [{"item": "m1", **result}]}}}}
+    assert swarm_port_probe.gather(planned, variables, "seen")["w1"] == expected
 
 
 def test_firewall_outside_the_limit_changes_only_for_a_new_or_moved_host():

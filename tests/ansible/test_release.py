@@ -1,13 +1,11 @@
 """``site.yml --tags workloads`` uses one manager, and never one that a full run would refuse."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
-from ansible_collections.swarm.cluster.plugins.action import swarm_scope
-from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import SiteRun
+from ansible_collections.swarm.cluster.plugins.plugin_utils import site_scope
 
 from tests.ansible.fake_hosts import run_playbook
 
@@ -149,19 +147,12 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
         ("workloads", {"cluster_playbook": "scale"}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ derived_from_facts }}")}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ cluster_host | default([]) }}")}, False),
-        (
-            "workloads",
-            {"swarm_configs": trust_as_template("{{ cluster_host }}"), "ansible_skip_tags": ["always"]},
-            True,
-        ),
     ],
 )
 def test_only_own_tags_and_workloads_without_facts_skip_the_hosts(tags, variables, expected):
     variables = {"ansible_run_tags": tags.split(), "ansible_skip_tags": [], **variables}
     loader = DataLoader()
-    templar, task = Templar(loader, variables), SimpleNamespace(get_play=lambda: SimpleNamespace(tags=[]))
-    action = SimpleNamespace(_task=task, _templar=templar, _loader=loader)
-    scope = swarm_scope.ActionModule.decide(action, SiteRun(templar, variables))["scope"]
+    scope = site_scope.decide_scope(Templar(loader, variables), loader, variables, [])
     assert (scope != "hosts") == expected
 
 
@@ -176,4 +167,4 @@ def test_only_own_tags_and_workloads_without_facts_skip_the_hosts(tags, variable
     ],
 )
 def test_tags_of_the_import_count(tags, skipped, of_import, expected):
-    assert swarm_scope.select_scope(tags.split(), skipped.split(), of_import.split()) == expected
+    assert site_scope.select_scope(tags.split(), skipped.split(), of_import.split()) == expected

@@ -13,6 +13,7 @@ from devtools import reference
 from devtools.released import LATEST
 
 EXAMPLES = Path(__file__).parent / "released_examples" / f"{LATEST}.yml"
+REMOVED_INTERNALS = ("swarm_drift_info", "swarm_scope", "swarm_skip_plan")
 
 
 def list_calls(value):
@@ -48,5 +49,6 @@ def list_errors(name, options):
 
 def test_released_examples_match_the_argument_specs():
     calls = list(list_calls(yaml.safe_load(EXAMPLES.read_text())))
+    calls = [call for call in calls if call[0] not in REMOVED_INTERNALS]
     assert len(calls) > 50
     assert [(name, error) for name, options in calls for error in list_errors(name, options)] == []

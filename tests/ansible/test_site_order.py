@@ -12,7 +12,7 @@ LONG = pytest.mark.slow
 UNIT = {"there": True, "state": "active", "enabled": True, "reload": False, "process": {"version": "old"}}
 # Members whose agents run an older version.
 OUTDATED = {
-    "swarm_drift_info": {"differences": ["the agent's version"], "has_work": True, "node_as_desired": True},
+    "swarm_host_plan": {"changed": True},
     "swarm_host_info": {"units": {"swarm-agent.service": UNIT}},
     "swarm_program": {"wanted": "new"},
     "swarm_files": {"paths": []},
@@ -83,9 +83,9 @@ def test_two_imports_keep_their_swarms_apart(tmp_path):
     write_members(tmp_path, [])
     results, hosts, imports = json.loads((tmp_path / "results.json").read_text()), "", []
     for name, (manager, worker) in swarms.items():
-        write_members(tmp_path, nodes := [build_node(manager, "manager"), build_node(worker)])
+        write_members(tmp_path, [build_node(manager, "manager"), build_node(worker)])
         results |= json.loads((tmp_path / "results.json").read_text()) | {
-            f"{manager} swarm_info": {"nodes": nodes}
+            f"{manager} swarm_info": json.loads((tmp_path / "results.json").read_text())["swarm_info"]
         }
         hosts += f"[{name}_managers]\n{manager} swarm_services=[]\n[{name}_workers]\n{worker}\n"
         groups = {f"swarm_{kind}_group": f"{name}_{kind}" for kind in ("managers", "workers")}
@@ -143,8 +143,40 @@ def test_unchanged_run_has_two_modules_for_each_host(tmp_path, workers):
     write_members(tmp_path, nodes)
     hosts = f"[managers]\nm[1:3]\n[workers]\nworker-[0:{workers - 1}]"
     run = run_playbook(tmp_path, hosts, "swarm.cluster.site")
-    modules = {"swarm_host_info": len(nodes), "swarm_drift_info": len(nodes), "swarm_info": 2}
+    modules = {"swarm_host_info": len(nodes), "swarm_host_plan": len(nodes), "swarm_info": 1}
     assert (run.code, Counter(what for _host, what in run.list_calls())) == (0, modules)
     # Each result of a task costs the controller a process, also if the task is skipped.
     results = [line for line in run.lines if line.startswith(("ok:", "skipping: [worker-0]"))]
     assert sum("[worker-0]" in line for line in results) <= 3
+
+
+@LONG
+@pytest.mark.parametrize("words", [[], ["--limit=blank"]])
+def test_new_worker_is_added_through_one_manager(tmp_path, words):
+    nodes = [build_node(f"m{n}", "manager") for n in (1, 2, 3)] + [build_node(f"worker-{n}") for n in (1, 2)]
+    joined = {"changed": True, "action": "join", "node_id": "blank"}
+    write_members(tmp_path, nodes, swarm_member=joined, **{"record arguments": ["swarm_port_probe"]})
+    results = json.loads((tmp_path / "results.json").read_text())
+    results["swarm_info"] |= {"managers": ["192.0.2.1:2377"], "encryption": {"state": "on", "level": 16}}
+    (tmp_path / "results.json").write_text(json.dumps(results))
+    run = run_playbook(
+        tmp_path, "[managers]\nm[1:3]\n[workers]\nworker-[1:2]\nblank", "swarm.cluster.site", *words
+    )
+    inspections = () if words else ("swarm_host_info", "swarm_host_plan")
+    assert (run.code, {host for host, what in run.list_calls() if what not in inspections}) == (
+        0,
+        {"m1", "blank"},
+    )
+    (relayed,) = (
+        one["relayed"] for host, what, one in run.calls if (host, what) == ("m1", "swarm_port_probe")
+    )
+    assert sorted(relayed) == ["m2", "m3", "worker-1", "worker-2"]
+
+
+@LONG
+def test_host_that_fails_to_converge_holds_up_no_workload(tmp_path):
+    failure = {"blank swarm_program": {"failed": True, "msg": "no space left"}}
+    write_members(tmp_path, [build_node("m1", "manager")], **failure)
+    run = run_playbook(tmp_path, "[managers]\nm1 swarm_services=[]\n[workers]\nblank", "swarm.cluster.site")
+    assert (run.code, ("m1", "swarm_workloads") in run.list_calls()) == (2, True)
+    assert "The run did not finish on blank." in run.output

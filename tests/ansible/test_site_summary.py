@@ -23,7 +23,7 @@ def build_node(name, role="worker", availability="active", **status):
         "ID": name,
         "Spec": {"Role": role, "Availability": availability},
         "Status": {"State": "ready", **status},
-        "Description": {"Hostname": name},
+        "Description": {"Hostname": name, "FeatureLevel": 16},
     }
 
 
@@ -64,6 +64,14 @@ def test_own_play_is_skipped_only_in_a_preview_of_new_hosts(tmp_path, imported, 
 
 
 @LONG
+def test_limit_without_a_manager_names_one_for_the_own_plays(tmp_path):
+    write_members(tmp_path, [build_node("m1", "manager"), build_node("worker")])
+    (tmp_path / "own.json").write_text(json.dumps([{"import_playbook": "swarm.cluster.site"}, OWN_PLAY]))
+    run = run_playbook(tmp_path, "[managers]\nm1\n[workers]\nworker", "own.json", "--limit=worker")
+    assert (run.code, "WARNING" in run.output, "has a manager, such as m1." in run.output) == (0, False, True)
+
+
+@LONG
 @pytest.mark.parametrize("services", [0, 1])
 def test_unchanged_run_ends_with_the_state_of_the_nodes(tmp_path, services):
     nodes = [*(build_node(f"m{n}", "manager") for n in (1, 2, 3)), build_node("worker", availability="drain")]
@@ -93,7 +101,7 @@ def test_release_ends_with_its_changes(tmp_path):
     hosts = "[managers]\nm[1:3]\n[workers]\nw[1:9]\n[all:vars]\nswarm_services=[]"
     run = run_playbook(tmp_path, hosts, "site.yml", "--tags=workloads")
     assert run.code == 0
-    assert [line.strip(' ",') for line in run.lines if line.startswith(8 * " ")] == [
+    assert [line for line in run.lines if line.startswith(("Changed", "The swarm", "Next"))] == [
         "Changed: update secret token",
         "Changed: update service web: Image",
         "The swarm has 1 manager and 1 worker. Not ready: w1.",

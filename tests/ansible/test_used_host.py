@@ -43,7 +43,7 @@ def test_reset_keeps_the_engines_storage(tmp_path, capsys, storage):
             "Restore the default Docker socket",
             "Turn off live-restore if it was turned on for the agent",
         ),
-        ("roles/swarm_engine/tasks/main.yml", "Reload the engine", "Install required packages"),
+        ("roles/swarm_engine/tasks/converge.yml", "Configure the engine", "Install or restart the engine"),
     ],
 )
 def test_engine_restarts_only_while_live_restore_is_in_force(path, first, second):

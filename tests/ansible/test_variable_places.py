@@ -237,7 +237,7 @@ def test_release_with_facts_in_a_template_survives_dead_hosts(repository, manage
 def write_member(repository, recorded):
     """Make m1 a member whose record of the settings beside the playbook has these names."""
     repository.inventory = "[managers]\nm1"
-    results = {"record arguments": ["swarm_drift_info"], "swarm_host_info": {"playbook_settings": recorded}}
+    results = {"record arguments": ["swarm_host_plan"], "swarm_host_info": {"playbook_settings": recorded}}
     write_members(repository.folder, [build_node("m1", "manager")], swarm_installed_info=INSTALLED, **results)
 
 
@@ -252,7 +252,8 @@ def test_run_from_another_directory_resets_nothing(repository, words):
     playbook, *options = words.split()
     run = repository.run(*options, playbook=f"swarm.cluster.{playbook}", line="")
     assert "an earlier run took swarm_agent_log_level from" in run.output
-    assert (run.code, run.list_calls()[-1]) == (2, ("m1", "swarm_host_info"))
+    reads = {"swarm_host_info", "swarm_host_plan", "swarm_info"}
+    assert (run.code, {what for _host, what in run.list_calls()} - reads) == (2, set())
 
 
 @LONG
@@ -269,7 +270,7 @@ def test_hosts_record_the_settings_beside_the_playbook(repository, place, variab
     write_member(repository, ["swarm_agent_log_level"])
     repository.define(place, variables)
     run = repository.run()
-    (files,) = (sent["files"] for _host, what, sent in run.calls if what == "swarm_drift_info")
+    (files,) = (sent["files"] for _host, what, sent in run.calls if what == "swarm_host_plan")
     (file,) = (one for one in files if one["path"].endswith("playbook-settings"))
     assert (run.code, file["content"].split(), file["state"]) == (0, record, "file" if record else "absent")
 

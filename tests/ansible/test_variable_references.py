@@ -58,6 +58,6 @@ def test_fact_with_a_fallback_is_noticed():
 )
 def test_only_the_settings_of_the_run_are_evaluated(playbook, tag, is_manager, expected):
     tags = {"ansible_run_tags": [tag], "ansible_skip_tags": []}
-    roles = variable_references.select_roles(playbook, tags, ["always", "of_import"])
+    roles = variable_references.select_roles(playbook, tags, ["of_import"])
     names = variable_references.select_settings(playbook, roles, is_manager=is_manager, is_first=True)
     assert names & {PORT, LABELS, "swarm_backup_targets", "swarm_services"} == expected

@@ -51,4 +51,4 @@ def test_filters_import_nothing_that_is_slow():
     filters = ", ".join(f"{package}.filter.{path.stem}" for path in ROOT.glob("plugins/filter/*.py"))
     command = [sys.executable, "-c", f"import sys, {filters}; print(*sys.modules)"]
     imported = subprocess.check_output(command, cwd=ROOT / "collections", text=True).split()
-    assert not {"cryptography.x509", f"{package}.module_utils._drift"}.intersection(imported)
+    assert not {"cryptography.x509", f"{package}.module_utils._client"}.intersection(imported)

@@ -94,7 +94,7 @@ def test_rules_are_loaded_updated_repaired_and_removed_beside_a_newer_set(host, 
 
 def test_port_probe_lists_tables_beside_a_newer_set(host, monkeypatch):
     monkeypatch.syspath_prepend(ROOT / "collections")
-    module = importlib.import_module("ansible_collections.swarm.cluster.plugins.modules.swarm_port_probe")
+    module = importlib.import_module("swarm_agent.shared.port_probe.steps")
     host.space.run("nft", FORWARD_CHAIN.format("wall", "drop"))
     add_newer_set(host, "bans")
     with namespaces.entered_at(Path(f"/proc/{host.space.holder.pid}/ns/net")):

@@ -184,7 +184,7 @@ def test_new_host_is_probed_with_members_outside_the_limit(network):
     assert result.text.count("h2 (10.92.0.2) cannot reach") == 0
 
     network.join(3)
-    assert "observe probes" not in network.play().text
+    assert "(item=" not in network.play().text
 
 
 def test_other_swarms_ports_are_not_probed(network):

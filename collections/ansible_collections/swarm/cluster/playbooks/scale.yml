@@ -117,10 +117,18 @@
       when: cluster_found.leaving | length > 0
 
 - name: Update the hosts that had to wait
-  ansible.builtin.import_playbook: internal/postponed.yml
-  vars:
-    cluster_playbook: scale
-    cluster_remover: scale
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [always]
+  roles: [pipelining]
+  tasks:
+    - name: End the play if no host has waited
+      ansible.builtin.meta: end_play
+      when: not cluster_plan.postponed or 'postponed' in cluster_plan.tasks
+
+    - name: Run the roles
+      ansible.builtin.import_tasks: tasks/postponed.yml
 
 - name: Finish the change to encryption
   ansible.builtin.import_playbook: internal/encryption.yml

@@ -1,163 +1,201 @@
 ---
-# Makes the swarm match the inventory. Run it with -v to see each decision.
-# The lookup swarm_group returns this swarm's inventory groups, without the hosts that are absent or lost. Literal
-# groups would mix two swarms in a playbook that imports this one twice, because Ansible cannot empty a group.
-- name: Check the run
-  tags: [always]
+# Makes the swarm match the inventory in five steps: inspect, plan, converge, join and finish.
+# The plan selects the hosts of each later play, and the optional task files. Run with -v to see its reasons.
+
+# --- 1. Inspect
+
+- name: Check the inventory
   ansible.builtin.import_playbook: internal/check.yml
   vars:
     cluster_checked_playbook: "{{ cluster_playbook | default('site') }}"
+    cluster_begins_site: true
 
-- name: Check the inventory
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+- name: Gather what the inspection depends on
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'early') }}"
   gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  roles: [pipelining]
-  tasks:
-    - name: Check the groups and variables
-      tags: [always]
-      ansible.builtin.import_tasks: tasks/check_inventory.yml
-      vars:
-        cluster_sets_labels: true
-
-    - name: Decide whether the tags select the hosts, only the workloads, or neither
-      # This is "always", but it also survives --skip-tags always. Otherwise swarm_working_manager would stay empty,
-      # and Ansible would skip the user's plays and exit with 0.
-      tags: &every_run ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
-      swarm.cluster.swarm_scope:
-      run_once: true
-      register: cluster_run
-
-    - name: Inspect the hosts if only the user's own plays follow
-      tags: [always]
-      ansible.builtin.import_tasks: tasks/inspect_for_own_plays.yml
-
-- name: Plan the removal of absent and lost hosts
-  ansible.builtin.import_playbook: internal/inspect_leaving.yml
-
-- name: Install the engine and the agent
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  strategy: &strategy "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  # This is "always", but it also survives --skip-tags always. The plan has already applied the other tags.
+  tags: &every_run ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
   vars:
-    cluster_has_facts: "{{ 'always' not in ansible_skip_tags }}"  # the roles reuse those of the checks
-  pre_tasks:
-    - name: Check and compare each host, and end the play for those without drift
-      ansible.builtin.import_tasks: tasks/prepare.yml
-  roles:
-    - role: pipelining
-    - role: swarm.cluster.swarm_engine
-      tags: [engine]
-    - role: swarm.cluster.swarm_agent
-      tags: [agent]
-
-- name: Create the swarm, join the managers, and declare the swarm's settings
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [membership]
+    cluster_sets_labels: true
+    cluster_optional:
+      - check_inventory  # a setting needs Ansible's facts
+      - plan_removal  # a host is absent or lost
+      - modes  # swarm_keep_settings or swarm_engine_guest is set
+      - inspect  # the tags select only the user's own plays
   roles: [pipelining]
   tasks:
-    - name: Run the managers' role, or only its settings if no manager has drift
-      ansible.builtin.include_role:
-        name: swarm.cluster.swarm_manager
-        tasks_from: "{{ 'settings' if inventory_hostname in cluster_comparison.unchanged_nodes | default([]) else 'main' }}"
+    - &run_planned
+      name: Run the planned task files
+      ansible.builtin.include_tasks: tasks/{{ cluster_file }}.yml
+      loop: "{{ cluster_optional | select('in', q('swarm.cluster.swarm_planned', 'tasks')) }}"
+      loop_control:
+        loop_var: cluster_file
 
-- name: Join the workers
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
+- name: Find a manager if only the workloads are selected
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'search') }}"
   gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [membership]
-  roles: [pipelining]
-  tasks:
-    - name: Skip workers without drift
-      ansible.builtin.meta: end_host
-      when: inventory_hostname in cluster_comparison.unchanged_nodes | default([])
-
-    - name: Run the workers' role
-      ansible.builtin.include_role:
-        name: swarm.cluster.swarm_worker
-
-- name: Test new and changed hosts
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [smoke_test]
-  serial: 3  # even the smallest subnet has room for the containers of so many hosts
-  any_errors_fatal: true
-  roles: [pipelining]
-  tasks:
-    - name: Start a container on an overlay network
-      ansible.builtin.import_tasks: tasks/test_host.yml
-
-- name: Install or remove the reverse proxy
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [proxy]
-  roles: [pipelining]
-  tasks:
-    - name: Follow the group of proxy hosts
-      ansible.builtin.import_tasks: tasks/proxy.yml
-
-- name: Handle the nodes that belong to no host of the inventory
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [membership]
-  roles: [pipelining]
-  tasks:
-    - name: Remove the former nodes of rebuilt hosts, and report unlisted ones
-      ansible.builtin.import_tasks: tasks/other_nodes.yml
-
-- name: Remove the absent and lost hosts
-  ansible.builtin.import_playbook: internal/remove_leaving.yml
-
-- name: Update the hosts that have waited for that removal
-  ansible.builtin.import_playbook: internal/postponed.yml
-
-- name: Finish the change to encryption
-  ansible.builtin.import_playbook: internal/encryption.yml
-  vars:
-    # These go on after this playbook, and remove nodes for which the leader would wait.
-    cluster_encrypts_later: "{{ cluster_playbook | default('site') in ['scale', 'restore'] }}"
-
-- name: Find a manager for a run that selects only the workloads
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  strategy: *strategy
   tags: [workloads]
   serial: 1
   roles: [pipelining]
   tasks:
-    - name: End the play if the hosts have been inspected
-      ansible.builtin.meta: end_play
-      when: cluster_run.scope != 'workloads'
-
     - name: Inspect the managers until one works
       ansible.builtin.import_tasks: tasks/search.yml
 
-# Last, so that new workers and proxy hosts take part.
-- name: Converge the workloads
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+- name: Inspect the hosts, and plan
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'inspect') }}"
   gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  tags: [workloads]
+  strategy: *strategy
+  tags: *every_run
   roles: [pipelining]
   tasks:
-    - name: Apply the inventory's lists on one manager
-      ansible.builtin.import_tasks: tasks/workloads.yml
+    - name: Load the engine's steps
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_engine, tasks_from: variables.yml, public: true}
+
+    - name: Check each host, and run the roles' steps in check mode
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_agent, tasks_from: compare.yml}
+      when: inventory_hostname not in cluster_variable_check.leaving
+
+    - name: Ask a manager for the nodes
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_manager, tasks_from: ask.yml, public: true}
+
+    # --- 2. Plan
+
+    - name: Plan the run
+      swarm.cluster.swarm_plan:
+      run_once: true
+      register: cluster_plan
+
+    - name: Store the manager and the state of encryption
+      ansible.builtin.set_fact:
+        swarm_manager_seed: "{{ swarm_manager_responses.swarm.item | default('') }}"
+        swarm_manager_swarm: "{{ swarm_manager_responses.swarm }}"
+        cluster_encryption: "{{ cluster_plan.encryption }}"
+      run_once: true
+      no_log: true
+
+# --- 3. Converge
+
+- name: Prepare the changes
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'prepare') }}"
+  gather_facts: false
+  strategy: *strategy
+  tags: *every_run
+  vars:
+    cluster_optional:
+      - checks  # a role objects to a host, or may object
+      - check_encryption  # the encryption is turned on or off
+      - ports  # a host is new, or its firewall is managed
+      - metadata_list  # tasks are about to lose the cloud's metadata service
+      - release_heartbeat  # an upgrade was interrupted
+      - extras  # a host that needs no other change has optional features
+  roles: [pipelining]
+  tasks: [*run_planned]
+
+- name: Converge the new and changed hosts
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'converge') }}"
+  gather_facts: false
+  strategy: *strategy
+  roles: [pipelining]
+  tasks:
+    - name: Converge the engine
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_engine, tasks_from: converge.yml, public: true}
+      tags: [engine]
+      when: inventory_hostname in cluster_plan.changed_hosts
+
+    - name: Converge the agent
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_agent, tasks_from: converge.yml}
+      tags: [agent]
+      vars:
+        swarm_agent_checks_again: "{{ swarm_engine_outdates_facts }}"
+      when: inventory_hostname in cluster_plan.changed_hosts
+
+# --- 4. Join
+
+- name: Create the swarm, and join the managers
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'managers') }}"
+  gather_facts: false
+  strategy: *strategy
+  tags: [membership]
+  roles: [pipelining]
+  tasks:
+    - name: Join the swarm as a manager
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_manager, tasks_from: join.yml}
+      vars:
+        swarm_manager_inspects: "{{ cluster_plan.joining is not subset(cluster_plan.new) }}"
+      when: inventory_hostname in cluster_plan.managers
+
+- name: Join the workers
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'workers') }}"
+  gather_facts: false
+  strategy: *strategy
+  tags: [membership]
+  roles: [pipelining]
+  tasks:
+    - name: Join the swarm as a worker
+      ansible.builtin.import_role: {name: swarm.cluster.swarm_worker, rolespec_validate: false}
+      vars:
+        swarm_worker_inspects: "{{ cluster_plan.joining is not subset(cluster_plan.new) or not swarm_manager_seed }}"
+      when: inventory_hostname in cluster_plan.workers
+
+- name: Test the new and changed hosts
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'test') }}"
+  gather_facts: false
+  strategy: *strategy
+  tags: [smoke_test]
+  any_errors_fatal: true
+  roles: [pipelining]
+  tasks:
+    - name: Start a container on an overlay network
+      ansible.builtin.import_tasks: tasks/smoke_test.yml
+
+# --- 5. Finish
+
+- name: Apply the settings, the removals and the workloads
+  hosts: "{{ q('swarm.cluster.swarm_planned', 'finish') }}"
+  gather_facts: false
+  strategy: *strategy
+  tags: *every_run
+  vars:
+    cluster_optional:
+      - settings  # the inventory has settings for the whole swarm
+      - proxy  # a host gets, changes or loses the reverse proxy
+      - other_nodes  # a node is down, or belongs to no host
+      - removal  # a host is absent or lost
+      - close_ports  # firewalls may still admit removed nodes
+      - postponed  # changed members have waited for the removal
+      - verify_encryption  # the swarm should encrypt, but does not yet
+      - workloads  # last, so that new workers and proxy hosts take part
+  roles: [pipelining]
+  tasks:
+    - <<: *run_planned
+      run_once: "{{ cluster_variable_check.scope == 'hosts' and cluster_plan.finishes_on_one }}"
 
 - name: Summarize the run
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  strategy: *strategy
+  tags: *every_run
   roles: [pipelining]
   tasks:
     - name: Get the swarm's final state
-      tags: [membership]
-      ansible.builtin.import_tasks: tasks/final_state.yml
+      swarm.cluster.swarm_info:
+        count_services: true
+      delegate_to: "{{ item }}"
+      # The manager that was found may be outside --limit.
+      loop: "{{ (cluster_active_managers + [swarm_manager_seed]) | unique if cluster_has_changed else [] }}"
+      loop_control:
+        break_when: cluster_final_state.nodes | default([]) | length > 0
+      vars:
+        cluster_active_managers: "{{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) }}"
+        cluster_has_changed: >-
+          {{ cluster_variable_check.scope == 'hosts' and cluster_plan.may_change_nodes and swarm_manager_seed != '' }}
+      run_once: true
+      ignore_unreachable: true
+      ignore_errors: true  # or run_once ends the play if a manager is unreachable
+      failed_when: false
+      register: cluster_final_state
 
-    - name: Show the changes, and fill the group swarm_working_manager
-      tags: *every_run
-      ansible.builtin.import_tasks: tasks/finish.yml
+    - name: Show the result, and fill the group swarm_working_manager
+      ansible.builtin.import_tasks: tasks/working_manager.yml

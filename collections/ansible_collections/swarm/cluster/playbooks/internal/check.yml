@@ -17,5 +17,8 @@
     - name: Check the options
       swarm.cluster.swarm_inventory:
         playbook: "{{ cluster_checked_playbook }}"
+        begins_site: "{{ cluster_begins_site | default(false) }}"
+      # This is "always", but it also survives --skip-tags always.
+      tags: ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
       run_once: true
       register: cluster_variable_check

@@ -9,7 +9,7 @@
     - name: End the play if the encryption does not change
       tags: [always]
       ansible.builtin.meta: end_play
-      when: not cluster_encryption.verifies | default(false) or cluster_encrypts_later | default(false)
+      when: not cluster_encryption.verifies | default(false)
 
     - name: Verify the encrypted tunnels
       tags: [always]

@@ -3,7 +3,9 @@
   ansible.builtin.gather_facts:
   # A run that applies only the workloads needs only one manager.
   ignore_unreachable: "{{ cluster_variable_check.roles | default([]) == ['swarm_workloads'] }}"
-  when: cluster_variable_check.needs_facts | default(false)
+  when:
+    - cluster_variable_check.needs_facts | default(false)
+    - inventory_hostname not in cluster_variable_check.leaving | default([])
 
 # A playbook that has run roles before this one has checked them, and the roles have set variables of their own since.
 - name: Check groups and variables

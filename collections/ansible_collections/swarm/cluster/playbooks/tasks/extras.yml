@@ -1,18 +1,14 @@
 ---
-# The parts of the roles that drift.yml does not cover. They compare the host themselves.
+# These parts of the roles have no steps to compare. They check the host themselves.
 - name: Set up Docker's package repository
-  ansible.builtin.include_role:
-    name: swarm.cluster.swarm_engine
-    tasks_from: repository.yml
-    apply:
-      tags: [engine]
-  tags: [engine]
-  when: swarm_engine_check_repository
+  ansible.builtin.include_role: {name: swarm.cluster.swarm_engine, tasks_from: "{{ item }}"}
+  loop: [repository.yml, notes.yml]
+  when:
+    - inventory_hostname in cluster_plan.extras
+    - "'engine' in cluster_variable_check.parts and cluster_host_plan.extras.engine"
 
 - name: Set up the agent's optional features
-  ansible.builtin.include_role:
-    name: swarm.cluster.swarm_agent
-    tasks_from: extras.yml
-    apply:
-      tags: [agent]
-  tags: [agent]
+  ansible.builtin.include_role: {name: swarm.cluster.swarm_agent, tasks_from: prepare.yml}
+  when:
+    - inventory_hostname in cluster_plan.extras
+    - "'agent' in cluster_variable_check.parts and cluster_host_plan.extras.agent"

@@ -1,14 +1,8 @@
 ---
-# restore.yml handles these nodes itself, after it has copied their labels.
-- name: End the play if the swarm is new, or each node belongs to a host without drift
-  ansible.builtin.meta: end_play
-  when: >-
-    not cluster_comparison.may_have_other_nodes | default(true) or swarm_manager_seed | default('') == ''
-    or cluster_playbook | default('site') == 'restore' or swarm_manager_begun.action | default('') == 'init'
-
 - name: Handle the other nodes on a manager
   delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"
   run_once: true
+  when: swarm_manager_seed != ''
   block:
     - name: Get the nodes
       swarm.cluster.swarm_info:
@@ -49,4 +43,4 @@
     cluster_remaining: >-
       {{ cluster_found.nodes | default([]) | selectattr('ID', 'in', cluster_others.staying) | rejectattr('ID', 'in', cluster_handled) }}
   run_once: true
-  when: cluster_remaining | length > 0
+  when: swarm_manager_seed != '' and cluster_remaining | length > 0

@@ -1,5 +1,5 @@
 ---
-- name: Collect the results of the run
+- name: Show the result
   swarm.cluster.swarm_summary:
   run_once: true
   register: cluster_summary

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts, workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.run_facts import Variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import DecidingAction, Json, SiteRun
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
 
 
 def choose_inspected(inspections: Mapping[str, Variables], *, is_check: bool) -> Json:
@@ -40,13 +41,13 @@ class ActionModule(DecidingAction):
             name in own for own in sources for name in workload_variables.VARIABLES
         ):
             return {"hosts": [], "manager": ""}
-        if run.get("cluster_run")["scope"] == "hosts":
-            first = run.active_hosts[0]
-            manager = run.get("swarm_manager_seed", first)
-            return {
-                "hosts": [host for host in run.active_hosts if host in (first, manager)],
-                "manager": manager,
-            }
+        if run.get("cluster_variable_check")["scope"] == "hosts":
+            hosts = [host for host in managers if host in run.active_hosts][:1]
+            seeds = (run.variables["hostvars"][host].get("swarm_manager_seed", host) for host in hosts)
+            return {"hosts": hosts, "manager": next(seeds, "")}
+        check = VariableCheck(run.templar, self._loader, run.variables, self._task.get_play(), run.names)
+        if problems := check.check_inspected():
+            return {"failed": True, "msg": "; ".join(problems)}
         inspections = {
             host: own["cluster_inspection"] for host, own in managers.items() if "cluster_inspection" in own
         }

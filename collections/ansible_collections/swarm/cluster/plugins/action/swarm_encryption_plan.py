@@ -68,13 +68,15 @@ def find_swarm(run: SiteRun) -> tuple[str, Json]:
     return next(((one["item"], one["encryption"]) for one in asked if "encryption" in one), ("", {}))
 
 
+def decide(run: SiteRun, manager: str, swarm: Json) -> Json:
+    value = next(read_values(run, VARIABLE, run.list_group("managers")), None)
+    try:
+        stated = None if value is None else boolean(value)
+    except TypeError as error:
+        raise AnsibleActionFail(f"{VARIABLE} must be true or false: {error}") from error
+    return {**plan(swarm, run.playbook, stated=stated), "manager": manager, "level": swarm.get("level")}
+
+
 class ActionModule(DecidingAction):
     def decide(self, run: SiteRun) -> Json:
-        manager, swarm = find_swarm(run)
-        value = next(read_values(run, VARIABLE, run.list_group("managers")), None)
-        try:
-            stated = None if value is None else boolean(value)
-        except TypeError as error:
-            raise AnsibleActionFail(f"{VARIABLE} must be true or false: {error}") from error
-        planned = plan(swarm, run.playbook, stated=stated)
-        return {**planned, "manager": manager}
+        return decide(run, *find_swarm(run))

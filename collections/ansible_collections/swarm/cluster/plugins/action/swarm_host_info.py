@@ -12,6 +12,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN, UNLOCK
 from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, pipelining, private_results, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import LaunchingAction
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
@@ -151,13 +152,14 @@ def _duration(seconds):
     return "%.0f seconds" % seconds
 
 
-class ActionModule(ActionBase):
+class ActionModule(LaunchingAction):
     """Runs the module of the same name and adds the checks that need the controller."""
 
-    _supports_check_mode = True
+    module = "swarm_host_info"
+    _supports_async = False
 
     def run(self, tmp=None, task_vars=None):
-        result = super().run(tmp, task_vars)
+        result = ActionBase.run(self, tmp, task_vars)
         try:
             probed = pipelining.probe(self, task_vars)
             before = time.time()

@@ -3,8 +3,9 @@
 
 from __future__ import annotations
 
+from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import LaunchingAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.pipelining import ProbingAction
 
 
-class ActionModule(ProbingAction):
-    pass
+class ActionModule(ProbingAction, LaunchingAction):
+    module = "swarm_info"

@@ -17,9 +17,9 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.swarm.cluster.plugins.action.swarm_scope import select_scope
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import option_values
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import planned, site_scope, variable_references
 from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import is_automated
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import load_playbook_options, load_role_options
@@ -247,7 +247,7 @@ class ActionModule(ActionBase):
 
     _requires_connection = False
     _supports_check_mode = True
-    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes", "compare_managers", "stage"))
+    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "begins_site", "remove", "confirm", "assume_yes", "compare_managers", "stage"))
 
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
@@ -258,6 +258,7 @@ class ActionModule(ActionBase):
                 "confirm": {"type": "str"},
                 "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
+                "begins_site": {"type": "bool", "default": False},
                 "compare_managers": {"type": "bool", "default": False},
                 "stage": {"type": "str", "choices": ["gathered", "inspected"]},
                 "nodes": {"type": "list", "elements": "dict", "default": []},
@@ -270,7 +271,9 @@ class ActionModule(ActionBase):
                 result.update(failed=True, msg="Cancelled. Nothing was removed.")
             return result
         if arguments["playbook"]:
-            result.update({"changed": False, "problems": [], **self._check_run(arguments["playbook"], task_vars)})
+            if arguments["begins_site"]:
+                planned.write({})
+            result.update({"changed": False, "problems": [], **self._check_run(arguments["playbook"], task_vars, arguments["begins_site"])})
             if result["problems"]:  # the plan of the run would bury them
                 result = {key: result[key] for key in ("changed", "problems", "warnings") if key in result}
                 result.update(failed=True, msg="; ".join(result["problems"]))
@@ -318,31 +321,50 @@ class ActionModule(ActionBase):
                     f"cluster_remove={shlex.quote(listed)}"
                 ]
             return result
+        labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
+        found, warnings = self._check_members(task_vars, used_names, leaving, labelled)
+        found += check.check_gathered()
+        result.update(changed=False, problems=found, **({"warnings": warnings} if warnings else {}))
+        if found:
+            result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
+        return result
+
+    def _check_members(self, task_vars, names, leaving, labelled):
+        """Check the groups and the variables of their hosts. Returns (problems, warnings)."""
+        groups, hostvars = node_states.omit_hosts(task_vars["groups"], names, leaving), task_vars["hostvars"]
+        hosts = sorted(set(names.list_members(groups)))
         # A replacement may have the address of a lost host. That of an absent one would get it stopped.
         lost = [host for host, state in leaving.items() if state == node_states.LOST]
-        contacted = node_states.omit_hosts(task_vars["groups"], used_names, lost)
-        addresses = {host: self._address(hostvars[host], host) for host in used_names.list_members(contacted)}
-        found = group_problems(contacted, managers, workers, addresses, named.proxies)
-        labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
+        contacted = node_states.omit_hosts(task_vars["groups"], names, lost)
+        addresses = {host: self._address(hostvars[host], host) for host in names.list_members(contacted)}
+        found = group_problems(contacted, names.managers, names.workers, addresses, names.proxies)
         problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
-        found += problems + check.check_gathered()
         used = set().union(*(hostvars[host] for host in (*hosts, *leaving)))
         warnings += list_ignored_files(task_vars.get("ansible_inventory_sources") or (), groups, used)
         # ansible-pull sets --connection local, on a machine that has no key for the hosts.
         remote = [host for host in hosts if (self._own(hostvars[host], "ansible_connection") or context.CLIARGS.get("connection")) != "local"]
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in remote}
-        found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
-        warning = even_managers(len(groups.get(managers, ())))
-        if warning:
-            warnings.append(warning)
-        if warnings:
-            result["warnings"] = warnings
-        result.update(changed=False, problems=found)
-        if found:
-            result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
-        return result
+        problems += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
+        return found + problems, warnings + list(filter(None, [even_managers(len(groups.get(names.managers, ())))]))
 
-    def _check_run(self, playbook, task_vars):
+    def _begin_site(self, checked, task_vars, variables, names, leaving):
+        """Plan the inspection for site.yml, and check its hosts' variables unless they need facts. ``variables``: those of its first host."""
+        play, playbook, hostvars = self._task.get_play(), checked["playbook"], task_vars["hostvars"]
+        selected = [host for host in names.list_members(task_vars["groups"]) if host in task_vars["ansible_play_hosts"]]
+        own = {**task_vars, **variables, "cluster_variable_check": checked}
+        scope = site_scope.decide_scope(self._templar.copy_with_new_env(available_variables=own), self._loader, own, play.tags)
+        parts = variable_references.select_tags([*site_scope.HOST_PARTS, "workloads"], task_vars, play.tags)
+        removes = scope == "hosts" and playbook in ("site", "scale") and "membership" in parts and set(selected).intersection(leaving)
+        early = ["check_inventory"] * checked["needs_facts"] + ["plan_removal"] * bool(removes)
+        hosts = {host: {**hostvars.raw_get(host), **play.get_vars(), **load_extra_vars(self._loader)} for host in selected}
+        planned.write(site_scope.plan_inspection(scope, hosts, task_vars["groups"].get(names.managers, ()), leaving, early))
+        # A playbook that has run roles before this one has checked them, and the roles have set variables of their own since.
+        is_checked = checked["needs_facts"] or self._templar.template(task_vars.get("cluster_checked", False))
+        found, warnings = ([], []) if is_checked else self._check_members(task_vars, names, leaving, selected)
+        found[:1] = ["invalid inventory: " + one for one in found[:1]]
+        return {**checked, "scope": scope, "parts": sorted(parts), "leaving": list(leaving), "problems": found, "warnings": checked["warnings"] + warnings}
+
+    def _check_run(self, playbook, task_vars, begins_site=False):
         """Check a playbook's groups, options and hosts. Returns the task's result. The task's own host may be unrelated to the swarm."""
         groups, hostvars, selected = task_vars["groups"], task_vars["hostvars"], task_vars["ansible_play_hosts_all"]
         extra = load_extra_vars(self._loader)
@@ -401,12 +423,12 @@ class ActionModule(ActionBase):
             warnings += own_variables.list_case_problems(set(own).difference(inventory_groups.read_allowed(self._templar, own)), ours)
         found += own_variables.list_misspelt_groups(set(variables).difference(allowed))
         found += run_facts.list_cache_problems(task_vars)
-        return {**checked, "problems": list(dict.fromkeys(found)), "warnings": list(dict.fromkeys(warnings))}
+        checked = {**checked, "problems": list(dict.fromkeys(found)), "warnings": list(dict.fromkeys(warnings))}
+        return self._begin_site(checked, task_vars, variables, names, leaving) if begins_site and not found else checked
 
     def _is_release(self, task_vars, sources):
         """Whether the tags select only the workloads, and any of the variables in ``sources`` declare some."""
-        of_import = set(self._task.get_play().tags) - {"always"}  # site.yml gives that tag to this play
-        scope = select_scope(task_vars["ansible_run_tags"], task_vars["ansible_skip_tags"], of_import)
+        scope = site_scope.select_scope(task_vars["ansible_run_tags"], task_vars["ansible_skip_tags"], self._task.get_play().tags)
         return scope == "workloads" and any(name in own for own in sources for name in workload_variables.VARIABLES)
 
     def _compare_managers(self, managers, hostvars):

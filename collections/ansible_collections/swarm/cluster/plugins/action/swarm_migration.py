@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Run the steps ``plan`` and ``check`` on the controller, and all others on the host."""
+"""Run the step ``plan`` on the controller, and all others on the host."""
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
@@ -18,13 +17,6 @@ def survey_swarm(run: SiteRun, nodes: list[Json]) -> migration_plan.SwarmSurvey:
     facts = {host: run_facts.get_facts(run.get_own(host)) for host in run.active_hosts}
     members = {host: one for host, one in facts.items() if one["stored"]["node_id"]}
     return migration_plan.SwarmSurvey(members, find_swarm(run)[1].get("level"), nodes)
-
-
-def check(run: SiteRun) -> Json:
-    nodes = list(json.loads(run.get("swarm_manager_nodes")).values())
-    if obstacle := migration_plan.describe_obstacle(survey_swarm(run, nodes)):
-        raise AnsibleActionFail(obstacle)
-    return {}
 
 
 def plan(run: SiteRun, *, restart_leased: bool) -> Json:
@@ -44,11 +36,7 @@ def plan(run: SiteRun, *, restart_leased: bool) -> Json:
 class ActionModule(NormalAction):
     def run(self, tmp: str | None = None, task_vars: Any = None) -> dict[str, Any]:
         arguments = self._task.args
-        if arguments.get("step") not in ("plan", "check"):
+        if arguments.get("step") != "plan":
             return dict(super().run(tmp, task_vars))
-        run, restart_leased = (
-            SiteRun(self._templar, task_vars),
-            boolean(arguments.get("restart_leased", False)),
-        )
-        result = plan(run, restart_leased=restart_leased) if arguments["step"] == "plan" else check(run)
-        return {"changed": False, **result}
+        restart_leased = boolean(arguments.get("restart_leased", False))
+        return {"changed": False, **plan(SiteRun(self._templar, task_vars), restart_leased=restart_leased)}

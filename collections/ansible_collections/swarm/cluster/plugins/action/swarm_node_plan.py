@@ -51,8 +51,9 @@ class ActionModule(DecidingAction):
     def decide(self, run: SiteRun) -> Json:
         nodes, plan = self._task.args["nodes"], run.get("cluster_leaving", {})
         leaving = [*run.named_nodes, *plan.get("absent", ()), *plan.get("lost", ())]
+        present = run.read_hosts("managers", "workers")
         return {
-            "hosts": [identify(run.get_own(host)) for host in run.active_hosts],
+            "hosts": [identify(own) for host, own in present.items() if host in run.active_hosts],
             "leaving": leaving,
             "may_have_former": may_have_former(nodes, is_check=run.is_check),
             "unlisted": list_unlisted(run, nodes),

@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     run_facts,
     site_run,
 )
+from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import LaunchingAction
 
 Json = dict[str, Any]
 DEFAULTS = {port_plan.PROBE: True, port_plan.OPEN: False, "swarm_agent_volumes": False}
@@ -30,8 +31,8 @@ LIFETIME_PER_HOST_S = 10
 def plan(
     job: Json, variables: Json, names: inventory_groups.GroupNames, omitted: Collection[str] = ()
 ) -> Json:
-    hostvars, playing = variables["hostvars"], list(variables["ansible_play_hosts"])
-    failed = set(variables["ansible_play_hosts_all"]).difference(playing)
+    hostvars, playing = variables["hostvars"], list(job.get("hosts") or variables["ansible_play_hosts"])
+    failed = set(variables["ansible_play_hosts_all"]).difference(variables["ansible_play_hosts"])
     skipped = failed.union(omitted)
     groups = {
         name: [host for host in variables["groups"].get(getattr(names, name), ()) if host not in skipped]
@@ -51,7 +52,14 @@ def plan(
     tunnels = bool(job.get("tunnels"))
     ports = job["ports"] if job.get("encrypts", True) else port_plan.relax_wireguard(job["ports"])
     planned = port_plan.plan(
-        groups, playing, [] if tunnels else new, enabled, ports, moved=bool(job.get("moved")), tunnels=tunnels
+        groups,
+        playing,
+        [] if tunnels else new,
+        enabled,
+        ports,
+        moved=bool(job.get("moved")),
+        tunnels=tunnels,
+        relay=job.get("relay"),
     )
     shared = {
         "token": FIRST_TOKEN + secrets.randbelow(FIRST_TOKEN),
@@ -84,43 +92,89 @@ def describe_removals(run: site_run.SiteRun) -> Json:
 
 
 def gather(planned: Json, variables: Json, register: str) -> Json:
-    """Return the results of a task by the host that it was delegated to. A failure becomes an ``error``."""
-    found = {}
+    """Return the results of a task by the host that they are about. A failure becomes an ``error``."""
+    found, relay = {}, planned["relay"]
     for runner in planned["delegates"]:
         for result in variables["hostvars"][runner].get(register, {}).get("results", ()):
-            if "msg" in result:  # only failures have one
-                found[result["item"]] = {"error": result["msg"]}
-            elif not result.get("skipped"):
-                found[result["item"]] = dict(result)
+            own = {"error": result["msg"]} if "msg" in result else dict(result)  # only failures have one
+            if not result.get("skipped"):
+                found[result["item"]] = own
+            for host, node in relay["nodes"].items() if relay and result["item"] == relay["manager"] else ():
+                found[host] = dict(own.get("relayed", {}).get(node) or (own if "msg" in result else {}))
     return found
 
 
-class ActionModule(ActionBase):
-    _supports_check_mode = True
+def assign(planned: Json, variables: Json) -> Json:
+    def compute() -> Json:
+        observed = gather(planned, variables, "swarm_agent_probe_observed")
+        return port_plan.assign(planned, observed, complete=planned["complete"])
+
+    return dict(run_facts.compute_once(f"assign {planned['job']['token']}", compute))
+
+
+def judge(planned: Json, variables: Json, *, is_check: bool) -> Json:
+    def compute() -> Json:
+        names, sends = ("observed", "opened", "sent", "collected"), assign(planned, variables)["sends"]
+        observed, opened, sent, collected = (
+            gather(planned, variables, f"swarm_agent_probe_{n}") for n in names
+        )
+        sent = {host: {**one, "sender": sends[host]["sender"]} for host, one in sent.items() if host in sends}
+        pending = {
+            host for host, one in opened.items() if is_check and planned["opening"] and one.get("changed")
+        }
+        return port_verdict.judge(planned, observed, sent, collected, pending=pending)
+
+    return dict(run_facts.compute_once(f"judge {planned['job']['token']}", compute))
+
+
+def build_job(step: str, host: str, planned: Json, variables: Json) -> Json:
+    """Return what a host does in a step; it is empty if the host has no part in it."""
+    job = {**planned["job"], "step": step}
+    if step == "observe":
+        return {**job, "observe": host in planned["paired"]}
+    work = assign(planned, variables)
+    if step == "send":
+        return {**job, **work["sends"][host]} if host in work["sends"] else {}
+    return job if host in work["observers"] else {}
+
+
+def describe_refusal(host: str, verdict: Json, *, is_first: bool) -> str:
+    if problem := verdict["problems"].get(host):
+        return f"{host} cannot join the swarm. {problem} To skip this check, set {port_plan.PROBE} to false"
+    return str(verdict.get("refusal", "")) if is_first else ""
+
+
+class ActionModule(LaunchingAction):
+    module = "swarm_port_probe"
 
     def run(self, tmp: None = None, task_vars: Json | None = None) -> Json:
-        result: Json = super().run(tmp, task_vars)
-        variables, step, job = task_vars or {}, self._task.args.get("step"), self._task.args.get("job", {})
-        if step not in ("plan", "assign", "judge"):
-            return {**result, **self._execute_module(task_vars=task_vars)}
+        result: Json = ActionBase.run(self, tmp, task_vars)
+        variables, step, job = task_vars or {}, self._task.args["step"], self._task.args.get("job", {})
         if step == "plan":
-            names = inventory_groups.read_names(self._templar, variables)
+            run = site_run.SiteRun(self._templar, variables)
             leaving = node_states.read_leaving(
-                self._templar, variables, names.list_members(variables["groups"])
+                self._templar, variables, run.list_group("managers", "workers")
             )
-            planned = plan(job, variables, names, list_omitted(leaving, variables))
-            return {**result, **planned, **describe_removals(site_run.SiteRun(self._templar, variables))}
-        planned = job["plan"]
-        results = {name: gather(planned, variables, register) for name, register in job["registers"].items()}
+            planned = plan(job, variables, run.names, list_omitted(leaving, variables))
+            return {**result, **planned, **describe_removals(run)}
+        planned, host = variables["swarm_agent_probe_plan"], variables["inventory_hostname"]
         if step == "assign":
-            return {**result, **port_plan.assign(planned, results["observed"], complete=planned["complete"])}
-        sent = {
-            host: {**one, "sender": job["sends"][host]["sender"]} for host, one in results["sent"].items()
-        }
-        pending = {
-            host for host, one in results["opened"].items() if self._task.check_mode and one.get("changed")
-        }
-        verdict = port_verdict.judge(
-            planned, results["observed"], sent, results["collected"], pending=pending
-        )
-        return {**result, **verdict}
+            return {**result, **assign(planned, variables)}
+        if step == "judge":
+            verdict = judge(planned, variables, is_check=self._task.check_mode)
+            first = next(one for one in variables["ansible_play_hosts"] if one in planned["delegates"])
+            refusal = describe_refusal(host, verdict, is_first=host == first)
+            return {
+                **result,
+                "warnings": verdict.get("warnings", []),
+                **({"failed": True, "msg": refusal} if refusal else {}),
+            }
+        target, relay = variables["item"], planned["relay"]
+        nodes = relay["nodes"] if relay and relay["manager"] == target else {}
+        jobs = {node: build_job(step, name, planned, variables) for name, node in nodes.items()}
+        own = build_job(step, target, planned, variables) | (job if target == host else {})
+        arguments = {"step": step, "job": own, "relayed": {node: one for node, one in jobs.items() if one}}
+        if own or arguments["relayed"]:
+            result |= self._execute_module(module_args=arguments, task_vars=task_vars)
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+        return result

@@ -27,6 +27,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._programs import par
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies, version_pin
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import describe_lock, find_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_installation, digest_sources, read_sources, read_wheel
+from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import LaunchingAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
@@ -207,29 +208,34 @@ def pack(source: Source, wheels: list[Path], archive: Path) -> None:
             tar.add(wheel, arcname=wheel.name)
 
 
-class ActionModule(ActionBase):
+def prepare(given: dict) -> tuple[dict, dict]:
+    """Check a task's arguments. Returns those of the module, and the package indexes to offer."""
+    arguments = dict(given)
+    if not arguments.get("source"):
+        raise AnsibleActionFail("missing required arguments: source")
+    # The URL may hold a password, so the host gets it only within the plan, which is not logged.
+    setting = str(arguments.pop("index", None) or "none")
+    index = _dependencies.offer_index(setting, _pip_settings.read(), is_offline=bool(arguments.get("wheels")))
+    version = compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
+    if mismatch := version_pin.describe_mismatch(arguments.pop("pin", None), version):
+        raise AnsibleActionFail(mismatch)
+    return {**arguments, "wanted": version, **describe_lock(find_lock(arguments["source"]))}, index
+
+
+class ActionModule(LaunchingAction):
     """Runs the module once to compare versions and collect packages on the host, and again to install after the upload."""
 
+    module = "swarm_program"
     # Create a temporary directory on the host only if there are files to copy. One that Ansible creates in advance would be left there.
     TRANSFERS_FILES = False
-    _supports_check_mode = True
+    _supports_async = False
 
     def run(self, tmp=None, task_vars=None):
-        result = super().run(tmp, task_vars)
-        arguments = dict(self._task.args)
-        if not arguments.get("source"):
-            raise AnsibleActionFail("missing required arguments: source")
-        # The URL may hold a password, so the host gets it only within the plan, which is not logged.
-        setting = str(arguments.pop("index", None) or "none")
-        index = _dependencies.offer_index(setting, _pip_settings.read(), is_offline=bool(arguments.get("wheels")))
-        version = compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
-        if mismatch := version_pin.describe_mismatch(arguments.pop("pin", None), version):
-            raise AnsibleActionFail(mismatch)
+        result = ActionBase.run(self, tmp, task_vars)
+        arguments, index = prepare(self._task.args)
         if switch(arguments, "source_only", False):
             return {**result, "changed": False}
         source = Source(arguments["source"])
-        arguments["wanted"] = source.name
-        arguments |= describe_lock(find_lock(arguments["source"]))
         pins = _dependencies.read_pins(source.lock)
         if not self._task.check_mode:
             # With become, the module's user is not the one who uploads.

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from ansible import context
+from ansible_collections.swarm.cluster.plugins.filter.swarm_responses import sort_responses
 from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, run_facts, site_summary
 from ansible_collections.swarm.cluster.plugins.plugin_utils.run_facts import Variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import DecidingAction, Json, SiteRun
@@ -35,9 +37,16 @@ class RunSummary:
         self._managers = {
             host: self._hosts[host] for host in run.list_group("managers") if host in run.active_hosts
         }
-        self._scope = run.get("cluster_run", {}).get("scope", "none") if run.playbook == "site" else "none"
-        results = run.variables.get("cluster_final_state", {}).get("results", ())
-        self._final: Json = next((result for result in results if result.get("nodes")), {})
+        scope = run.variables.get("cluster_variable_check", {}).get("scope", "none")
+        self._scope = scope if run.playbook == "site" else "none"
+        final = run.variables.get("cluster_final_state", {})
+        # A run without a change has not asked again.
+        asked = (
+            run.variables.get("swarm_manager_asked", {})
+            if final.get("skipped") and scope == "hosts"
+            else final
+        )
+        self._final = sort_responses(asked)["swarm"]
         deployed = (own.get("swarm_workloads_result") for own in self._hosts.values())
         self._workloads: Json = next(filter(None, deployed), {})
 
@@ -50,7 +59,13 @@ class RunSummary:
         # Ansible cannot take a host out of a group, so the choice of an earlier import stays.
         earlier = self._run.variables["groups"].get("swarm_working_manager", ())
         preferred = [*earlier, self._final.get("item", "")]
-        return choose_working_manager(self._managers, preferred, is_check=self._run.is_check)
+        chosen = choose_working_manager(self._managers, preferred, is_check=self._run.is_check)
+        return chosen if self._managers else self._outside_manager
+
+    @property
+    def _outside_manager(self) -> str:
+        """The manager that has served a run whose ``--limit`` has none."""
+        return "" if self._run.read_hosts("managers") else str(self._final.get("item", ""))
 
     def list_lines(self) -> list[str]:
         if self._scope == "none":
@@ -66,6 +81,7 @@ class RunSummary:
             site_summary.describe_nodes(self.nodes),
             site_summary.describe_removal(() if run.is_check else removed),
             site_summary.describe_failure(failed) or self._describe_outlook(),
+            site_summary.describe_limit(self._outside_manager, context.CLIARGS.get("args") or ()),
         ]
         return list(filter(None, lines))
 
@@ -92,4 +108,7 @@ class ActionModule(DecidingAction):
         summary = RunSummary(run)
         for warning in site_summary.describe_shared_names(summary.nodes):
             self._display.warning(warning)
-        return {"lines": summary.list_lines(), "working_manager": summary.working_manager}
+        lines = summary.list_lines()
+        for line in lines:
+            self._display.display(line)
+        return {"lines": lines, "working_manager": summary.working_manager}

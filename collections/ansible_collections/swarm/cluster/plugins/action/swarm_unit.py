@@ -7,11 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from ansible import constants
-from ansible.plugins.action.normal import ActionModule as NormalAction
+from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import LaunchingAction
 
 
-class ActionModule(NormalAction):
+class ActionModule(LaunchingAction):
     """Ansible runs a throttled task on all hosts despite earlier failures. Its forks share only files."""
+
+    module = "swarm_unit"
 
     def run(self, tmp: str | None = None, task_vars: Any = None) -> dict[str, Any]:
         arguments = self._task.args

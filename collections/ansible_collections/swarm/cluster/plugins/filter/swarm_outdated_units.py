@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Apply the drift module's rules for outdated processes to a host's facts."""
+"""List the agent's units that need a restart, from a host's facts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ name: swarm_outdated_units
 short_description: (Internal) List the agent's units whose process is outdated
 version_added: 0.8.0
 description:
-  - Uses the rules of M(swarm.cluster.swarm_drift_info), without a call to the host.
   - Internal to this collection's roles and playbooks.
 positional: version, files, written
 options:
@@ -43,21 +42,11 @@ _value:
   elements: str
 """
 
-from collections.abc import Collection
 from typing import Any
 
-Json = dict[str, Any]
-
-
-def list_outdated(
-    units: Json, version: str, files: list[Json] | None = None, written: Collection[str] = ()
-) -> list[str]:
-    # Each task that uses a filter of the collection imports all of them again, and this import is slow.
-    from ansible_collections.swarm.cluster.plugins.module_utils import _drift  # noqa: PLC0415
-
-    return _drift.list_outdated(units, version, files, written)
+from ansible_collections.swarm.cluster.plugins.module_utils._stale_units import list_stale
 
 
 class FilterModule:
     def filters(self) -> dict[str, Any]:
-        return {"swarm_outdated_units": list_outdated}
+        return {"swarm_outdated_units": list_stale}

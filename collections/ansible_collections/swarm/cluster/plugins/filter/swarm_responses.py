@@ -34,7 +34,7 @@ from typing import Any, TypedDict
 
 
 class ManagerResponses(TypedDict):
-    managers: list[str]  # the hosts that are working managers
+    swarm: Mapping[str, Any]  # the first result that has the nodes, whose ``item`` is the host; may be empty
     members: list[str]  # the hosts that have a stored membership
     unreached: list[str]  # the hosts on which the module did not return a state
     reasons: list[str]  # "HOST: REASON" for each host, for the error that none has returned the nodes
@@ -43,7 +43,7 @@ class ManagerResponses(TypedDict):
 def sort_responses(registered: Mapping[str, Any]) -> ManagerResponses:
     results = [one for one in registered.get("results", ()) if not one.get("skipped")]
     return {
-        "managers": [one["item"] for one in results if one.get("manager")],
+        "swarm": next((one for one in results if one.get("nodes")), {}),
         "members": [one["item"] for one in results if one.get("member")],
         "unreached": [one["item"] for one in results if "state" not in one],
         "reasons": [

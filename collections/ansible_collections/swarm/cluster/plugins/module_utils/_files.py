@@ -12,11 +12,16 @@ ARGUMENT = {
     "elements": "dict",
     "options": {
         "path": {"type": "path", "required": True},
-        "state": {"type": "str", "choices": ["file", "link", "absent", "not_empty"], "default": "file"},
+        "state": {
+            "type": "str",
+            "choices": ["file", "link", "absent", "not_empty", "line", "no_line"],
+            "default": "file",
+        },
         "content": {"type": "str"},
         "target": {"type": "path"},
         "mode": {"type": "str", "default": "0644"},
         "marker": {"type": "str"},
+        "apply": {"type": "list", "elements": "str"},
     },
     "required_if": [("state", "file", ("content",)), ("state", "link", ("target",))],
 }
@@ -43,12 +48,29 @@ def is_foreign(item: dict[str, Any]) -> bool:
     return item["marker"] not in (str(path.readlink()) if path.is_symlink() else read(path) or "")
 
 
+def edit_lines(item: dict[str, Any]) -> bytes | None:
+    """Return a file's contents with or without the item's line, or None if they are as desired."""
+    path, line = Path(item["path"]), item["content"].encode()
+    lines = path.read_bytes().splitlines(keepends=True) if path.exists() else []
+    others = [one for one in lines if one.rstrip(b"\r\n") != line]
+    if (others != lines) == (item["state"] == "line"):
+        return None
+    text = b"".join(others)
+    if item["state"] == "no_line":
+        return text
+    return text + (b"" if text.endswith(b"\n") or not text else b"\n") + line + b"\n"
+
+
 def compare(item: dict[str, Any]) -> tuple[str, str] | None:
     """Return the present and the desired state as text, or None if there is nothing to change."""
     if is_foreign(item):
         return None
     path, state = Path(item["path"]), item["state"]
     link = os.readlink(path) if path.is_symlink() else None  # noqa: PTH115 - Path would normalise it
+    if state in ("line", "no_line"):  # the other lines are not shown, because they may hold passwords
+        without, with_line = "", item["content"] + "\n"
+        change = (without, with_line) if state == "line" else (with_line, without)
+        return None if edit_lines(item) is None else change
     if state == "not_empty":
         empty = link is None and path.is_dir() and not os.path.ismount(path) and not any(path.iterdir())
         return (f"{path} is there, empty\n", "") if empty else None

@@ -49,10 +49,6 @@ def list_active() -> list[str]:
     return active
 
 
-def is_any_active() -> bool:
-    return bool(list_active())
-
-
 def find_obstacles(ufw_config: str, firewalld_config: str) -> dict[str, bool]:
     """Return the states in which published ports would close, from the texts of the firewalls' settings."""
     is_enabled = _read_setting(ufw_config, "ENABLED") == "yes" and _find_program("ufw") is not None

@@ -34,6 +34,9 @@ def read_state() -> dict[str, Any]:
     return {
         "installed": UNIT_FILE.exists(),
         "present": PROGRAM.exists(),
+        "configured": all(
+            Path("/run/swarm-agent-proxy", name).exists() for name in ("certificates", "haproxy.cfg")
+        ),
         "custom_unit": any(path.is_file() for path in CUSTOM_UNITS),
         "conflicting_unit": PACKAGE_UNIT.is_file() and not PROGRAM.exists(),
     }

@@ -28,16 +28,27 @@ def validate(
     given, misfits = _typed_values.remove_misfits(given, spec)
     checked = validator.validate(given)
     errors += [*misfits, *(_describe_error(error, given, spec) for error in checked.errors.errors)]
-    return checked.validated_parameters, errors, frozenset(_list_secrets(checked.validated_parameters, spec))
+    return checked.validated_parameters, errors, frozenset(list_secrets(checked.validated_parameters, spec))
 
 
-def _list_secrets(given: Any, spec: Json) -> Iterator[str]:
+def keep_paths(spec: Json) -> Json:
+    """Return the spec with paths as texts, because the host has to expand them."""
+    return {
+        name: {
+            key: "str" if key in ("type", "elements") and one == "path" else one
+            for key, one in option.items()
+        }
+        for name, option in spec.items()
+    }
+
+
+def list_secrets(given: Any, spec: Json) -> Iterator[str]:
     """Yield the values of the options and suboptions with ``no_log``."""
     for name, option in spec.items() if isinstance(given, dict) else ():
         if option.get("no_log"):
             yield from _list_texts(given.get(name))
         elif "options" in option and _typed_values.is_mapping(given.get(name)):
-            yield from _list_secrets(check_type_dict(given[name]), option["options"])
+            yield from list_secrets(check_type_dict(given[name]), option["options"])
 
 
 def _list_texts(value: Any) -> Iterator[str]:

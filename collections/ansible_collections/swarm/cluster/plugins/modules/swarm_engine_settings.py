@@ -96,10 +96,6 @@ paths:
   returned: success
   type: list
   elements: str
-merged:
-  description: All settings after the change.
-  returned: when O(purge=true)
-  type: dict
 ours:
   description: The keys in the file that this module has set.
   returned: success
@@ -119,11 +115,9 @@ import socket
 import tempfile
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _process
+from ansible_collections.swarm.cluster.plugins.module_utils._engine_record import PATH, list_storage_keys, take_back
 from ansible_collections.swarm.cluster.plugins.module_utils._shared import hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
-
-# Reverting one of these would hide the host's images, containers and volumes.
-STORAGE_KEYS = ("data-root", "graph", "storage-driver", "storage-opts", "userns-remap")
 
 
 def nothing():
@@ -145,29 +139,6 @@ def put(settings, wanted, record):
         noted[key] = dict(noted[key], set=value)
         result[key] = value
     return result, dict(record, settings=noted)
-
-
-def take_back(settings, record, keep=()):
-    """Returns (the settings without this module's changes, the record of those that are still to be undone)."""
-    result, left = dict(settings), {}
-    for key, note in record["settings"].items():
-        if key in keep:
-            left[key] = note
-        elif key in result and result[key] == note["set"]:
-            if "was" in note:
-                result[key] = note["was"]
-            else:
-                del result[key]
-    return result, dict(record, settings=left)
-
-
-def list_storage_keys(settings: dict, record: dict) -> list[str]:
-    """Return the keys that this module has set and that still select the engine's storage."""
-    return [
-        key
-        for key, note in record["settings"].items()
-        if settings.get(key) == note["set"] and (key in STORAGE_KEYS or (key == "features" and "containerd-snapshotter" in note["set"]))
-    ]
 
 
 def describe_overwritten(settings: dict, wanted: dict, record: dict) -> str:
@@ -245,7 +216,6 @@ class SettingsModule:
             self.apply(record, noted)
         keys = sorted(key for key in set(before) | set(after) if before.get(key) != after.get(key))
         return {
-            **({"merged": after} if self.params["purge"] else {}),
             "changed": bool(self.changes),
             "paths": [path for path, _was, _content in self.changes],
             "settings": keys,
@@ -369,7 +339,7 @@ def main():
             "purge": {"type": "bool", "default": False},
             "keep": {"type": "list", "elements": "str", "default": [], "no_log": False},
             "directory": {"type": "path", "default": "/etc/docker"},
-            "record": {"type": "path", "default": "/etc/swarm-agent/engine-before.json"},
+            "record": {"type": "path", "default": PATH},
         },
         supports_check_mode=True,
     )

@@ -41,8 +41,9 @@ options:
           - V(absent) also removes directories, with all their contents. A mount point is emptied.
             The last part of its path may be a pattern with C(*).
           - V(not_empty) removes a directory if it is empty.
+          - V(line) adds O(files[].content) as a line of somebody else's file, and V(no_line) removes it.
         type: str
-        choices: [file, link, absent, not_empty]
+        choices: [file, link, absent, not_empty, line, no_line]
         default: file
       content:
         description: Contents of the file.
@@ -58,6 +59,11 @@ options:
         description: A file or link whose contents or target lack this text is the user's, and is kept.
         type: str
         version_added: 0.9.0
+      apply:
+        description: A command that runs after the files have been written, if this one has changed.
+        type: list
+        elements: str
+        version_added: 0.14.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -84,7 +90,7 @@ import os
 import shutil
 import tempfile
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _files
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _files
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
@@ -96,8 +102,32 @@ def remove_directory(path):
             raise
 
 
+def put_lines(item: dict) -> None:
+    """The file keeps its owner, permissions and SELinux label."""
+    path = os.path.realpath(item["path"])
+    content, new = _files.edit_lines(item), path + ".swarm-new"
+    with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        file.write(content)
+    if os.path.exists(path):
+        shutil.copystat(path, new)
+        os.chown(new, os.stat(path).st_uid, os.stat(path).st_gid)
+        os.utime(new)
+    else:
+        os.chmod(new, int(item["mode"], 8))
+    os.rename(new, path)
+
+
+def apply(command: list[str]) -> None:
+    done = _commands.run(command)
+    if done.returncode:
+        raise OSError("%s failed: %s" % (command[0], done.stderr.strip()))
+
+
 def put(item):
     path, state = item["path"], item["state"]
+    if state in ("line", "no_line"):
+        put_lines(item)
+        return
     if state == "not_empty":
         os.rmdir(path)
         return
@@ -141,6 +171,9 @@ def main():
             diffs.append({"before_header": item["path"], "after_header": item["path"], "before": found[0], "after": found[1]})
             if not module.check_mode:
                 put(item)
+        for item in () if module.check_mode else module.params["files"]:
+            if item["apply"] and item["path"] in changed:
+                apply(item["apply"])
     except (OSError, ValueError) as error:
         module.fail_json(msg="swarm_files: %s" % error, paths=changed)
     module.exit_json(changed=bool(changed), paths=changed, diff=diffs)

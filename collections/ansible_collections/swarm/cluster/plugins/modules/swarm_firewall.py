@@ -90,8 +90,12 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _routes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.port_probe.routes import (
+    find_route,
+    list_addresses,
+    read_routes,
+)
 
 COMMENT = "swarm-agent"
 # Rich rules have no comment. A positive priority also puts them after the user's rules.
@@ -198,7 +202,7 @@ def find_zone(source: str, zones: dict[str, str], routes: list[list[str]], defau
     def list_field(zone: str, name: str) -> list[str]:
         return " ".join(re.findall(rf"^ *{name}:(.*)", zones[zone], re.MULTILINE)).split()
 
-    address, interface = ipaddress.IPv4Address(source), _routes.find_route(routes, source)[1]
+    address, interface = ipaddress.IPv4Address(source), find_route(routes, source)[1]
     for zone in sorted(zones):
         networks = [one for one in list_field(zone, "sources") if re.fullmatch(r"[\d./]+", one)]
         if any(address in ipaddress.IPv4Network(network, strict=False) for network in networks):
@@ -218,7 +222,7 @@ def plan_firewalld(params: dict[str, Any]) -> Iterator[FirewallChange]:
         # A stopped firewalld that does not work must not stop a reset.
         zones = parse_zones(run(*program, "--list-all-zones", check=program != ["firewall-offline-cmd"]))
         if program == ["firewall-cmd"] and list_openings(params):
-            routes, default = _routes.read_routes(), run(*program, "--get-default-zone").strip()
+            routes, default = read_routes(), run(*program, "--get-default-zone").strip()
             for source, ports in list_openings(params).items():
                 zone = find_zone(source or OUTSIDE, zones, routes, default)
                 desired |= {FirewallRule._make((source, *port.split("/"), zone)) for port in ports}
@@ -253,7 +257,7 @@ def validate(params: dict[str, Any]) -> dict[str, Any]:
         if not re.fullmatch(r"[1-9]\d{0,4}/(tcp|udp)", port) or int(port.partition("/")[0]) >= 1 << 16:
             raise ValueError(f"{port!r} is not a port such as 2377/tcp")
     sources = {str(ipaddress.IPv4Address(source)) for source in params["sources"]}
-    own = set(_routes.list_addresses().values())
+    own = set(list_addresses().values())
     return {**params, "sources": sources - own if params["state"] == "present" else set()}
 
 

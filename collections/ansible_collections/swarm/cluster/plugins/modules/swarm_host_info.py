@@ -116,7 +116,6 @@ ansible_facts:
       type: dict
 """
 
-import hashlib
 import json
 import os
 import platform
@@ -129,9 +128,9 @@ import sys
 import time
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
 from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _firewalls, _forwarding, _listeners, _metadata, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _engine_record, _smoke_record
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -155,14 +154,13 @@ USUAL_SOCKET = "/var/run/docker.sock"
 MOVED_SOCKET = "/run/docker-engine.sock"
 # The record of the settings that the engine's process has applied.
 RECORD = "/run/swarm-agent/engine.json"
-SMOKE_TEST_RECORD = "/run/swarm-agent/smoke-test"
 CONFIGURATION = "/etc/swarm-agent/agent.toml"
 UNITS = ("swarm-agent.service", "swarm-agent-net.service")
 ENGINE_UNIT = "docker.service"
 CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def run_with_timeout(module: AnsibleModule, words: list[str]) -> subprocess.CompletedProcess:
+def run_with_timeout(module: PrivateOptionsModule, words: list[str]) -> subprocess.CompletedProcess:
     """Run a command. One that hangs is killed with its children, and fails the module: a guessed fact would mislead the roles."""
     try:
         return _commands.run(words, COMMAND_TIMEOUT_S)
@@ -204,20 +202,20 @@ def inspect_metrics(desired, settings, process):
 
 
 def inspect_firewall(answering):
-    """Whether the agent's published ports bypass firewalls. The active ones are listed only if some ports do."""
+    """Whether the agent's published ports bypass firewalls, and the active ones."""
     paths = ("/etc/swarm-agent/agent.toml", "/etc/systemd/system/swarm-agent.service", "/var/lib/swarm-agent/membership.json")
     is_bypassed = _firewalls.is_bypassed(*map(read_text, paths))
     node_ids = [one for one in (read_stored_membership()["node_id"], answering.get("node_id")) if one]
     obstacles = {}
     try:
         obstacles = _firewalls.find_obstacles(read_text("/etc/ufw/ufw.conf"), read_text("/etc/firewalld/firewalld.conf"))
-        active = _firewalls.list_active() if is_bypassed or answering.get("node_id") else []
+        active = _firewalls.list_active()
     except OSError:  # swarm_firewall_info reports it
         active = ["unknown"]
     return {"is_bypassed": is_bypassed, "active": active, "node_ids": node_ids, **obstacles}
 
 
-def inspect_gate(module: AnsibleModule, distribution: _platforms.Platform) -> dict[str, str]:
+def inspect_gate(module: PrivateOptionsModule, distribution: _platforms.Platform) -> dict[str, str]:
     """What the kernel lacks for published ports behind the host's firewall, with the remedy; "" if nothing."""
     try:
         missing = _firewalls.list_missing_modules()
@@ -261,12 +259,9 @@ def find_missing_recommends(distribution):
 
 
 def inspect_smoke_test(answering, units):
-    """Whether these very processes have passed: new programs and settings take effect through a restart."""
-    processes = [unit["process"] or {} for unit in units.values()]
-    state = [answering.get("components"), [(one.get("pid"), one.get("started")) for one in processes]]
-    fingerprint = hashlib.sha256(json.dumps(state, sort_keys=True).encode()).hexdigest()
-    passed = read_text(SMOKE_TEST_RECORD) == fingerprint
-    return {"record": SMOKE_TEST_RECORD, "fingerprint": fingerprint, "passed": passed}
+    """Whether these very processes have passed."""
+    fingerprint = _smoke_record.compute_fingerprint(answering.get("components"), units)
+    return {"record": _smoke_record.PATH, "fingerprint": fingerprint, "passed": read_text(_smoke_record.PATH) == fingerprint}
 
 
 def engine(path):
@@ -503,7 +498,7 @@ def main():
         "missing_recommends": find_missing_recommends(distribution),
         "smoke_test": inspect_smoke_test(answering, units),
         "engine": dict(answering, unit=units[ENGINE_UNIT], taken_up=taken_up(units[ENGINE_UNIT]["process"], settings)),
-        "daemon_json": settings,
+        "daemon_json": dict(settings, reverted=_engine_record.revert(settings["settings"])),
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),
         "stored": read_stored_membership(),
         "ssh_accounts": list_ssh_accounts(),

@@ -87,6 +87,11 @@ root_ca:
   returned: on a manager
   type: dict
   version_added: 0.12.0
+encryption:
+  description: The C(state) of the encryption between the nodes, the C(reason) why it is pending, and the feature C(level).
+  returned: on a manager
+  type: dict
+  version_added: 0.14.0
 service_count:
   description: The number of services.
   returned: when O(count_services=true), on a manager
@@ -102,9 +107,10 @@ unlock_key:
   type: str
 """
 
+import contextlib
 import os
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -134,6 +140,9 @@ def look(client, with_tokens):
             "rotating": cluster["RootRotationInProgress"],
             "external": bool(cluster["Spec"]["CAConfig"].get("ExternalCAs")),
         }
+    if manager:
+        with contextlib.suppress(ApiError):  # an identity may not read it
+            result["encryption"] = _encryption.read_state(client, swarm)
     if with_tokens and manager:
         tokens = client.get("/swarm")["JoinTokens"]
         result["tokens"] = {"manager": tokens["Manager"], "worker": tokens["Worker"]}

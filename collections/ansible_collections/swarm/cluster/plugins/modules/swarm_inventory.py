@@ -40,6 +40,12 @@ options:
       - Name of a playbook of this collection. The module then only checks the options that were given to it with C(--extra-vars),
         and that the run has the hosts that it needs. For a playbook that applies swarm-wide variables, it also compares the managers.
     type: str
+  begins_site:
+    description:
+      - With O(playbook), also check the groups and variables, and select the hosts that C(site.yml) inspects.
+    type: bool
+    default: false
+    version_added: 0.14.0
   compare_managers:
     description:
       - Only check that all managers of the inventory have the same values of the swarm-wide variables.

@@ -1,7 +1,7 @@
 #!/usr/bin/python
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
-"""Run the host's part of a declaring task.
+"""Run the host's part of a declaring task, or the roles' modules.
 
 This is one of Ansible's JSONARGS modules. Ansible puts the arguments into its text and ships no library with
 it, which saves most of a module's time.

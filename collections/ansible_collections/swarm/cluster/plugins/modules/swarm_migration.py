@@ -30,7 +30,7 @@ options:
   step:
     description:
       - V(inspect), on one manager, lists the nodes and the tasks with a lease.
-      - V(plan), on the controller, selects the hosts to migrate. V(check) fails if there are any.
+      - V(plan), on the controller, selects the hosts to migrate.
       - V(prepare) marks the migration as begun.
       - V(hold), on one manager, lengthens the heartbeat period. V(release) restores it, except on format 1.
       - V(stop) stops the agent and copies its state. V(revert) restores that copy and the previous version.
@@ -38,7 +38,7 @@ options:
       - V(start) starts the installed version. V(verify) waits until it works.
       - V(finish) removes the copy.
     type: str
-    choices: [inspect, plan, check, prepare, hold, release, stop, assess, revert, start, verify, finish]
+    choices: [inspect, plan, prepare, hold, release, stop, assess, revert, start, verify, finish]
     required: true
   program:
     description: The directory in which versions are installed.
@@ -349,7 +349,7 @@ class Migration:
 
 
 def main() -> None:
-    steps = ["inspect", "plan", "check", "prepare", "hold", "release", "stop", "assess", "revert", "start"]
+    steps = ["inspect", "plan", "prepare", "hold", "release", "stop", "assess", "revert", "start"]
     module = PrivateOptionsModule(
         argument_spec={
             "step": {"type": "str", "choices": [*steps, "verify", "finish"], "required": True},

@@ -43,10 +43,15 @@ options:
     version_added: 0.13.0
   fingerprint:
     description:
-      - Text that identifies the tested processes.
+      - Text that identifies the tested processes. By default it is computed after the test.
         M(swarm.cluster.swarm_host_info) returns it and compares it with the record.
     type: str
     version_added: 0.13.0
+  advice:
+    description:
+      - Text to add to the error if the test fails.
+    type: str
+    version_added: 0.14.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -69,6 +74,7 @@ import contextlib
 import errno
 import io
 import re
+import shutil
 import socket
 import tarfile
 import time
@@ -77,8 +83,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _process, _smoke_record
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -182,11 +187,24 @@ def clean_up(client: _client.Client, network: str) -> None:
                 raise
 
 
-def run(module: AnsibleModule) -> dict[str, Any]:
+def find_program(name: str) -> str:
+    if found := shutil.which(name):
+        return found
+    raise OSError(f"the host lacks the command {name}")
+
+
+def identify_processes(client: _client.Client) -> str:
+    components = {
+        part["Name"]: part.get("Version") for part in client.get("/version").get("Components") or ()
+    }
+    return _smoke_record.compute_fingerprint(components, _process.units(_smoke_record.UNITS))
+
+
+def run(module: PrivateOptionsModule) -> dict[str, Any]:
     client = _client.Client.of(module)
     network, timeout = module.params["network"], module.params["wait_timeout"]
-    getent = module.get_bin_path("getent", required=True)
-    ldd = _commands.run([module.get_bin_path("ldd", required=True), getent])
+    getent = find_program("getent")
+    ldd = _commands.run([find_program("ldd"), getent])
     if ldd.returncode:
         raise OSError(f"ldd {getent} failed: {ldd.stderr.strip()}")
     rootfs = build_rootfs(getent, ldd.stdout)
@@ -208,16 +226,18 @@ def main() -> None:
         "wait_timeout": {"type": "int", "default": 30},
         "record": {"type": "path"},
         "fingerprint": {"type": "str"},
+        "advice": {"type": "str"},
     }
-    module = PrivateOptionsModule(argument_spec=spec, required_together=[("record", "fingerprint")])
+    module = PrivateOptionsModule(argument_spec=spec, required_by={"fingerprint": "record"})
     try:
         with exclude_other_tests():
             result = run(module)
             if module.params["record"]:
-                Path(module.params["record"]).write_text(module.params["fingerprint"], encoding="utf-8")
+                fingerprint = module.params["fingerprint"] or identify_processes(_client.Client.of(module))
+                Path(module.params["record"]).write_text(fingerprint, encoding="utf-8")
         module.exit_json(**result)
     except (ApiError, OSError) as error:
-        module.fail_json(msg=f"swarm_smoke_test: {error}")
+        module.fail_json(msg=". ".join(filter(None, (f"swarm_smoke_test: {error}", module.params["advice"]))))
 
 
 if __name__ == "__main__":

@@ -106,6 +106,11 @@ done:
   type: list
   elements: str
   sample: [start swarm-agent.service]
+is_unproven:
+  description: Whether O(program) is not recorded as the version that a rollback returns to.
+  returned: in check mode
+  type: bool
+  version_added: 0.14.0
 """
 
 import contextlib
@@ -181,7 +186,7 @@ class UnitModule:
         result = {"changed": bool(plan), "done": ["%s %s" % (step, name) for name, step in plan]}
         result["diff"] = {"before": "", "after": "".join(line + "\n" for line in result["done"])}
         if self.module.check_mode:
-            return result
+            return dict(result, is_unproven=bool(self.last_good) and self.last_good.recorded() != self.last_good.installed())
         if self.last_good is None:
             self.prepare_restart(plan)
             problem = self.take(plan)

@@ -23,22 +23,26 @@ from ansible_collections.swarm.cluster.plugins.module_utils._claims import ARGUM
 from ansible_collections.swarm.cluster.plugins.module_utils._drafts import KEY
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_options
-from ansible_collections.swarm.cluster.plugins.module_utils._validation import validate
+from ansible_collections.swarm.cluster.plugins.module_utils._validation import keep_paths, validate
 from ansible_collections.swarm.cluster.plugins.plugin_utils import host_sources
 from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_like_ansible
 
 Json = dict[str, Any]
-LAUNCHER = "swarm.cluster.swarm_launcher"
 _OPTION = re.compile(r"(?:unsupported option )?([^\s:;]+)(?:[:;]|$)")  # at the start of an error
 _FOREIGN: Json = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
 
+
+def collect_sources(*parts: str) -> dict[str, str]:
+    return host_sources.collect(*(f"module_utils.{name}" for name in ("_task", *parts)))
+
+
 # Ansible imports an action before it forks, so this fills the cache once for all tasks.
-host_sources.collect("_task", "_service_module", "_network_module", "_contents", "_controls", "_claims")
+collect_sources("_service_module", "_network_module", "_contents", "_controls", "_claims")
 
 
 def pack_arguments(request: Json) -> Json:
     """Return the launcher's arguments."""
-    sources = host_sources.collect("_task", *_task.list_parts(request["kind"], request["params"]))
+    sources = collect_sources(*_task.list_parts(request["kind"], request["params"]))
     return {"sources": host_sources.pack(sources), "request": host_sources.pack(request)}
 
 
@@ -54,17 +58,6 @@ def build_argument_spec(kind: str) -> Json:
     return {**(own[kind]() if kind in own else _contents.build_argument_spec(kind)), **ARGUMENTS}
 
 
-def _keep_paths(spec: Json) -> Json:
-    """Return the spec with paths as texts, because the host has to expand them."""
-    return {
-        name: {
-            key: "str" if key in ("type", "elements") and one == "path" else one
-            for key, one in option.items()
-        }
-        for name, option in spec.items()
-    }
-
-
 def build_request(kind: str, arguments: Json, *, check_mode: bool, diff: bool) -> Json:
     """Return what ``_task.run`` takes. Raises ``InvalidOptions``."""
     try:
@@ -74,7 +67,7 @@ def build_request(kind: str, arguments: Json, *, check_mode: bool, diff: bool) -
     request = {"kind": kind, "check_mode": check_mode, "diff": diff}
     request |= {"run": given.pop(KEY, None), "playbook": given.pop(PLAYBOOK_KEY, "")}
     exclusive = _contents.MUTUALLY_EXCLUSIVE if kind in ("secret", "config") else None
-    spec = _keep_paths(build_argument_spec(kind))
+    spec = keep_paths(build_argument_spec(kind))
     validator = ArgumentSpecValidator(spec, mutually_exclusive=exclusive)
     params, errors, secrets = validate(given, validator, _FOREIGN.get(kind, {}))
     if errors:
@@ -97,6 +90,6 @@ class AskingAction(normal.ActionModule):
         except InvalidOptions as error:
             return error.result
         result: Json = super()._execute_module(
-            module_name=LAUNCHER, module_args=pack_arguments(request), **more
+            module_name=host_sources.LAUNCHER, module_args=pack_arguments(request), **more
         )
         return result

@@ -1,4 +1,4 @@
-"""Collect the source of files of ``module_utils`` and of all that they import, for ``swarm_launcher``."""
+"""Collect the source of modules and of all that they import, for ``swarm_launcher``."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from importlib.util import resolve_name
 from pathlib import Path
 from typing import Any
 
-PACKAGE = "ansible_collections.swarm.cluster.plugins.module_utils"
-_FOLDER = Path(__file__).parents[1] / "module_utils"
+LAUNCHER = "swarm.cluster.swarm_launcher"
+PACKAGE = "ansible_collections.swarm.cluster.plugins"
+_FOLDER = Path(__file__).parents[1]
 
 
 def collect(*entries: str) -> dict[str, str]:

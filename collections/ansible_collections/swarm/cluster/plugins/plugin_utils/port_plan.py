@@ -9,6 +9,7 @@
    change only if a host is new or has moved. Rules are removed only if the address of every host and node
    is known.
 5. Before a swarm begins to encrypt, its members probe only WireGuard's port, but each with every other.
+6. Otherwise, and unless a firewall changes, one manager passes the steps to the running members' agents.
 """
 
 from __future__ import annotations
@@ -50,8 +51,12 @@ def plan(
     *,
     moved: bool = False,
     tunnels: bool = False,
+    relay: Json | None = None,
 ) -> Json:
-    """Select the hosts to visit. ``groups`` lack failed hosts; ``enabled`` lists hosts by variable."""
+    """Select the hosts to visit. ``groups`` lack failed hosts; ``enabled`` lists hosts by variable.
+
+    ``relay``: a ``manager`` that can pass steps on, and the IDs of the ready ``nodes`` by host.
+    """
     probing = set(enabled[PROBE])
     managers, workers = (
         [host for host in groups[name] if host in probing] for name in ("managers", "workers")
@@ -62,12 +67,19 @@ def plan(
     paired = {host for pair in pairs for host in pair}
     opening = set(enabled[OPEN]) if new or moved or tunnels else set(enabled[OPEN]).intersection(playing)
     visited = {*groups["managers"], *groups["workers"]} if opening or tunnels else paired
+    relayed = {}
+    if relay and relay["manager"] in (*groups["managers"], *groups["workers"]) and not (opening or tunnels):
+        relayed = {
+            host: node for host, node in relay["nodes"].items() if host in paired - {relay["manager"], *new}
+        }
+        visited = paired.difference(relayed).union([relay["manager"]] if relayed else [])
     delegates = {host: [host] for host in playing if host in visited}
     runners = list(delegates)
     for number, host in enumerate(sorted(visited.difference(playing))):
         delegates[runners[number % len(runners)]].append(host)
     return {
         "delegates": delegates,
+        "relay": {"manager": relay["manager"], "nodes": relayed} if relay and relayed else {},
         "new": new,
         "tunnels": tunnels,
         "managers": managers,

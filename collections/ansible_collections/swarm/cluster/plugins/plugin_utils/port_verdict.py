@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils._encryption import OPT_OUT
-from ansible_collections.swarm.cluster.plugins.module_utils._routes import find_route
+from ansible_collections.swarm.cluster.plugins.module_utils._shared.port_probe.routes import find_route
 
 Json = dict[str, Any]
 MAX_LISTED = 3

@@ -3,7 +3,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import fcntl
+import hashlib
+import json
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +20,17 @@ def get_run_id() -> str:
     return Path(constants.DEFAULT_LOCAL_TMP).name
 
 
+def compute_once(key: str, compute: Callable[[], Any]) -> Any:
+    """Return JSON data that the forks of a run share. The first one computes it, while the others wait."""
+    path = Path(constants.DEFAULT_LOCAL_TMP, f"swarm-shared-{hashlib.sha256(key.encode()).hexdigest()}")
+    with path.open("a+", encoding="utf-8") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        if not (text := file.read()):
+            file.write(text := json.dumps(compute()))
+        return json.loads(text)
+
+
 def get_facts(variables: Variables) -> Variables:
     """Return a host's fact ``cluster_host`` if this run has gathered it, and otherwise an empty mapping."""
     facts = (variables.get("ansible_facts") or {}).get("cluster_host") or {}
@@ -25,6 +39,10 @@ def get_facts(variables: Variables) -> Variables:
 
 def select_inspected(hosts: Iterable[Variables]) -> list[Variables]:
     return [variables for variables in hosts if get_facts(variables)]
+
+
+def is_running_member(facts: Variables) -> bool:
+    return bool(facts["swarm"]["state"] == "active" and facts["engine"]["answers"])
 
 
 def describe_unfit_manager(inspection: Variables) -> str:

@@ -44,13 +44,13 @@ class SiteRun:
         return list(self.variables["ansible_play_hosts"])
 
     @cached_property
-    def _names(self) -> inventory_groups.GroupNames:
+    def names(self) -> inventory_groups.GroupNames:
         return inventory_groups.read_names(self.templar, self.variables)
 
     def list_group(self, *kinds: str) -> list[str]:
         """Return the hosts of the swarm's groups, also those that leave and those outside ``--limit``."""
         groups = self.variables["groups"]
-        return [host for kind in kinds for host in groups.get(getattr(self._names, kind), ())]
+        return [host for kind in kinds for host in groups.get(getattr(self.names, kind), ())]
 
     def read_hosts(self, *kinds: str) -> dict[str, Variables]:
         """Return the variables of the play's present hosts in these groups, also of failed ones."""

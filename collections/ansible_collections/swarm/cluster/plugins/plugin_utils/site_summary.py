@@ -123,6 +123,13 @@ def describe_failure(hosts: Sequence[str]) -> str:
     return f"The run did not finish on {', '.join(hosts)}. {advice}" if hosts else ""
 
 
+def describe_limit(manager: str, playbooks: Sequence[str]) -> str:
+    """``manager`` is outside ``--limit``. Only a playbook of the user's can have plays for it."""
+    if not manager or all(name.startswith("swarm.cluster.") for name in playbooks):
+        return ""
+    return f"Plays for swarm_working_manager run only if --limit has a manager, such as {manager}."
+
+
 def describe_next_step(manager: Mapping[str, Any], directory: str, inventory: str) -> str:
     """``manager``: the variables of a manager. ``directory``: that of the file ``inventory``."""
     address = str(manager.get("ansible_host", manager["inventory_hostname"]))

@@ -73,7 +73,10 @@ def select_tags(tags: Collection[str], variables: Variables, import_tags: Collec
     """Return those of site.yml's tags that a run selects. ``import_tags``: those of the user's import."""
     selected = set(variables["ansible_run_tags"])
     found = set(tags).difference(variables["ansible_skip_tags"])
-    return found & selected if selected.isdisjoint({"all", "tagged", *import_tags} - {"always"}) else found
+    selects_import = {*selected, "always"}.difference(variables["ansible_skip_tags"]).intersection(
+        import_tags
+    )
+    return found if selects_import or selected & {"all", "tagged"} else found & selected
 
 
 def select_roles(playbook: str, variables: Variables, import_tags: Collection[str]) -> set[str]:

@@ -5,9 +5,6 @@
   ansible.builtin.fail:
     msg: On {{ inventory_hostname }}, {{ swarm_agent_remedies[swarm_agent_obstacles[0]] }}
   vars:
-    swarm_agent_firewall: "{{ ansible_facts.cluster_host.firewall | default({}) }}"
-    swarm_agent_obstacles: >-
-      {{ swarm_agent_remedies | select('in', swarm_agent_firewall | dict2items | selectattr('value') | map(attribute='key') | list) }}
     swarm_agent_remedies:
       is_firewalld_strict: >-
         firewalld has StrictForwardPorts=yes, and so rejects all connections to published ports.
@@ -25,12 +22,10 @@
         ufw is enabled, but its rules are not loaded. Published ports obey its saved rules all the same.
         Check these with `ufw show added`. Then run `ufw reload` to load them, or `ufw disable` if the host should not use ufw.
   any_errors_fatal: true
-  when: "'is_firewalld_strict' in swarm_agent_obstacles or (swarm_agent_obey_firewall | bool and swarm_agent_obstacles | length > 0)"
+  when: swarm_agent_objections.firewall
 
 - name: Check the published ports that bypass the firewall
   ansible.builtin.include_tasks: firewall_ports.yml
   when:
-    - ansible_facts.cluster_host.firewall.active | default([]) | length > 0
-    - ansible_facts.cluster_host.firewall.is_bypassed or swarm_agent_takes_over
-    - swarm_agent_obey_firewall | bool
+    - swarm_agent_objections.bypass
     - swarm_agent_keeps_bypass is not defined

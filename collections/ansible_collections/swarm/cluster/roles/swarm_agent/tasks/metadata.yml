@@ -8,7 +8,4 @@
       swarm_metadata_services: [shop_web], in group_vars/all.yml. If none does, write swarm_metadata_services: [].
       Then run the playbook again (docs/security.md#cloud-credentials)
   any_errors_fatal: true
-  when:
-    - ansible_facts.cluster_host.metadata.cloud | default('') != ''
-    - ansible_facts.cluster_host.metadata.is_open or swarm_agent_takes_over or cluster_playbook | default('') == 'restore'
-    - swarm_agent_metadata_list is none
+  when: swarm_agent_objections.metadata

@@ -6,4 +6,4 @@
       to level 15 at least, which ends the way back to releases before 0.13. Set swarm_agent_feature_level to 15 to keep
       a downgrade to 0.13 possible, or to 0 for no pin, and run the playbook swarm.cluster.upgrade
   any_errors_fatal: true
-  when: 0 < swarm_agent_feature_level | int < 15
+  when: swarm_agent_objections.pin

@@ -1,10 +1,8 @@
 ---
-# site.yml has checked them in the same play.
 - name: Check the requirements
-  ansible.builtin.include_tasks: requirements.yml
+  ansible.builtin.import_tasks: requirements.yml
   vars:
     swarm_agent_engine_is_final: "{{ not ansible_check_mode }}"
-  when: not cluster_has_facts | default(false) or swarm_engine_outdates_facts | default(true)
 
 - name: Check the pin of the feature level
   ansible.builtin.import_tasks: pin.yml

@@ -1,12 +1,6 @@
 ---
 # For site.yml, on a member of the swarm: installs or removes the reverse proxy. The node's label makes the leader
 # send routes and keys, and the agent then configures and starts HAProxy.
-- name: Find a manager if the tag membership is not selected
-  ansible.builtin.include_role:
-    name: swarm.cluster.swarm_manager
-    tasks_from: find.yml
-  when: swarm_manager_seed | default(none) == '' and not ansible_check_mode
-
 - name: Install the reverse proxy
   ansible.builtin.include_tasks: proxy_install.yml
   when: swarm_agent_is_proxy

@@ -1,6 +1,20 @@
 ---
-# The desired state of a host. The tasks apply these variables, and tasks/drift.yml compares the host with them, so
-# a new file or unit needs only an entry here. tests/ansible/test_declared_state.py has the rules for a new task.
+# What the role does to a host once the program is installed. site.yml runs the same steps in check mode for its plan.
+swarm_agent_steps:
+  - swarm_files:
+      files: "{{ swarm_agent_files }}"
+  # Agents restart one at a time, and one that loses its engine for long loses its tasks. So both paths must work.
+  - swarm_files:
+      files:
+        - {path: "{{ swarm_agent_engine }}", state: link, target: "{{ ansible_facts.cluster_host.engine.socket }}"}
+    when: "{{ swarm_agent_due.socket_move and (ansible_facts.cluster_host.engine.answers or ansible_check_mode) }}"
+  - swarm_unit:
+      units: "{{ swarm_agent_units }}"
+      state: started
+      enabled: true
+      program: "{{ swarm_agent_directory }}"
+      files: "{{ swarm_agent_own_files }}"
+    when: "{{ swarm_agent_starts | default(false) }}"
 swarm_agent_files:
   - path: /etc/swarm-agent/agent.toml
     content: "{{ swarm_agent_toml }}"
@@ -59,6 +73,9 @@ swarm_agent_files:
   - path: /etc/tmpfiles.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
     content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+  - path: /etc/environment
+    state: "{{ 'line' if swarm_agent_socket == 'context' else 'no_line' }}"
+    content: "{{ swarm_agent_environment_line }}"
 # Applied after the agent's restart. With replace, a link to the agent's socket at the engine's usual path. Otherwise,
 # nothing is left at the path that replace moves the engine's socket to.
 swarm_agent_socket_files: >-
@@ -67,22 +84,38 @@ swarm_agent_socket_files: >-
 swarm_agent_socket_link: {path: /run/docker.sock, state: link, target: "{{ swarm_agent_api }}"}
 swarm_agent_units: "{{ (['swarm-agent-wireguard.service'] if swarm_agent_has_tunnel else []) + swarm_agent_own_units }}"
 swarm_agent_own_units: [swarm-agent-net.service, swarm-agent.service]
-# A line of /etc/environment, and whether the file has it.
 swarm_agent_environment_line: DOCKER_HOST=unix://{{ swarm_agent_api }}
-swarm_agent_sets_environment: "{{ swarm_agent_socket == 'context' }}"
-# The work that the host's facts show. It does not depend on what this run has changed, so an interrupted run is continued.
+# The other work, which the host's facts show. It does not depend on this run's changes, so an interrupted run is continued.
 swarm_agent_due:
   python_package: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
   socket_move: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
   unfinished_upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
-# The task files of optional features, and whether this host needs them. They also run on hosts without drift.
+# The task files of optional features, and whether this host needs them. They also run on unchanged hosts.
 swarm_agent_extras:
   api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"
   ssh_account: "{{ swarm_agent_ssh_account != '' or ansible_facts.cluster_host.ssh_accounts | length > 0 }}"
   wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
   volumes: "{{ swarm_agent_volumes | bool }}"
   selinux: "{{ swarm_agent_selinux }}"
-# The files of a proxy host, and its other work.
+# The conditions of the tasks that refuse the host or the run. site.yml runs those tasks only if one holds.
+swarm_agent_objections:
+  pool: >-
+    {{ swarm_agent_has_pool
+       and (not swarm_agent_volumes | bool or (swarm_agent_volume_pool_device and swarm_agent_volume_pool_size) is truthy) }}
+  api_certificates: "{{ swarm_agent_extras.api_certificates and swarm_agent_api_paths | reject('ansible.builtin.exists') | length > 0 }}"
+  socket: >-
+    {{ swarm_agent_socket == 'replace' and ansible_facts.cluster_host.engine.answers
+       and (not ansible_facts.cluster_host.engine.socket_unit or swarm_engine_socket | default('', true) != '') }}
+  pin: "{{ 0 < swarm_agent_feature_level | int < 15 }}"
+  metadata: "{{ ansible_facts.cluster_host.metadata.cloud | default('') != '' and swarm_agent_closes_metadata and swarm_agent_metadata_list is none }}"
+  firewall: "{{ 'is_firewalld_strict' in swarm_agent_obstacles or (swarm_agent_obey_firewall | bool and swarm_agent_obstacles | length > 0) }}"
+  bypass: >-
+    {{ swarm_agent_firewall.active | default([]) | length > 0 and swarm_agent_obey_firewall | bool
+       and (swarm_agent_firewall.is_bypassed or swarm_agent_takes_over) }}
+# What tasks/proxy.yml maintains on a proxy host, and its other work.
+swarm_agent_proxy_steps:
+  - swarm_files: {files: "{{ swarm_agent_proxy_files }}"}
+  - swarm_unit: {units: [swarm-agent-proxy.service], state: started}
 swarm_agent_proxy_files:
   - path: /etc/systemd/system/swarm-agent-proxy.service
     content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"
@@ -119,6 +152,7 @@ swarm_agent_engine: >-
      or ('/run/docker-engine.sock' if swarm_agent_socket == 'replace' else '/var/run/docker.sock') }}
 # An absolute path. A relative one begins where ansible-playbook was started.
 swarm_agent_api_files: "{{ swarm_agent_api_certificates | ansible.builtin.expanduser | ansible.builtin.realpath }}"
+swarm_agent_api_paths: "{{ ['ca.pem', 'server-cert.pem', 'server-key.pem'] | map('regex_replace', '^', swarm_agent_api_files ~ '/') }}"
 swarm_agent_keys:
   socket: "{{ swarm_agent_api }}"
   engine_socket: "{{ swarm_agent_engine }}"
@@ -244,6 +278,13 @@ swarm_agent_metadata_list: >-
   {{ swarm_metadata_services
      | default(hostvars[q('swarm.cluster.swarm_hosts', 'managers') | first | default(inventory_hostname)].swarm_metadata_services)
      | default(none) }}
+swarm_agent_closes_metadata: >-
+  {{ ansible_facts.cluster_host.metadata.is_open or swarm_agent_takes_over or cluster_playbook | default('') == 'restore' }}
+swarm_agent_firewall: "{{ ansible_facts.cluster_host.firewall | default({}) }}"
+swarm_agent_obstacles: >-
+  {{ ['is_firewalld_strict', 'kernel_advice', 'is_firewalld_unloaded', 'is_ufw_unloaded']
+     | select('in', swarm_agent_firewall | dict2items | selectattr('value') | map(attribute='key') | list) }}
+swarm_agent_is_running: "{{ ansible_facts.cluster_host.units.values() | map(attribute='process') is any }}"
 swarm_agent_is_proxy: "{{ lookup('swarm.cluster.swarm_group', 'proxies') in group_names }}"
 # Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
 # is slow, so these are rendered once, without the digest, and others only if their file is to exist.

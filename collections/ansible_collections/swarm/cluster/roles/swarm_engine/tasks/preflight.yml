@@ -15,11 +15,7 @@
     engine_settings: "{{ swarm_engine_settings }}"
     guest: "{{ swarm_engine_guest | bool }}"
     pending: "{{ ['engine_upgrade'] if swarm_engine_upgrade | bool else [] }}"
-  # site.yml has gathered them in the same play. With private_role_vars, they lack this role's commands.
-  when: not cluster_has_facts | default(false) or swarm_engine_required is not subset(ansible_facts.cluster_host.commands)
 
 - name: Check that the role can do its work
   ansible.builtin.include_tasks: checks.yml
-  when: >-
-    swarm_engine_due.guest or swarm_engine_due.missing_commands or swarm_engine_due.containerd_store
-    or swarm_engine_plan.switching | length > 0
+  when: swarm_engine_objections.values() is any

@@ -1,5 +1,25 @@
 ---
-# What the role puts on a host. Its tasks apply these six variables, and site.yml compares the host with them.
+# What the role does to a host before any installation. site.yml runs the same steps in check mode for its plan.
+swarm_engine_steps:
+  - swarm_engine_settings:
+      settings: "{{ swarm_engine_wanted }}"
+      certificates: "{{ swarm_engine_certificates }}"
+      purge: "{{ not swarm_engine_guest | bool }}"
+  - swarm_files:
+      files: "{{ swarm_engine_files }}"
+  - swarm_unit:
+      units: [docker.service]
+      state: reloaded
+      engine_record: "{{ swarm_engine_record }}"
+      engine_before: "{{ ansible_facts.cluster_host.engine.taken_up }}"
+      engine_reloadable: "{{ swarm_engine_plan.reloadable }}"
+      engine_socket: "{{ ansible_facts.cluster_host.engine.socket if ansible_facts.cluster_host.engine.answers else omit }}"
+    when: "{{ swarm_engine_due.reload }}"
+  - swarm_unit:
+      units: "{{ swarm_engine_units }}"
+      state: started
+      enabled: true
+    when: "{{ not swarm_engine_starts_later and not swarm_engine_guest | bool }}"
 
 # Commands that the agent calls or the engine needs.
 swarm_engine_required: [conntrack, docker, dockerd, ip, iptables, modprobe, nft]
@@ -19,6 +39,7 @@ swarm_engine_files:
   # when a firewall has removed the table. The engine's bridges can have any name.
   - path: "{{ swarm_engine_forward_rules }}"
     state: "{{ swarm_engine_plan.dropping_state }}"
+    apply: "{{ omit if 'nft' in ansible_facts.cluster_host.missing else swarm_engine_forward_command }}"
     content: |
       table inet swarm_forwarding
       delete table inet swarm_forwarding
@@ -59,8 +80,15 @@ swarm_engine_due:
   missing_commands: "{{ swarm_engine_missing | length > 0 }}"
   upgrade: "{{ swarm_engine_upgrade | bool }}"
   missing_recommends: "{{ ansible_facts.cluster_host.missing_recommends | length > 0 }}"
-  containerd_store: "{{ swarm_engine_plan.store_is_elsewhere }}"
   guest: "{{ swarm_engine_guest | bool }}"
+
+# The conditions of tasks/checks.yml, which runs only if one holds.
+swarm_engine_objections:
+  guest_without_engine: "{{ swarm_engine_guest | bool and not ansible_facts.cluster_host.engine.answers }}"
+  no_installation: "{{ swarm_engine_due.missing_commands and not swarm_engine_install | bool }}"
+  no_package_manager: "{{ swarm_engine_due.missing_commands and not swarm_engine_platform.package_manager }}"
+  containerd_store: "{{ swarm_engine_plan.store_is_elsewhere }}"
+  storage_switch: "{{ swarm_engine_plan.switching | length > 0 }}"
 
 # Settings
 
@@ -75,10 +103,9 @@ swarm_engine_stated: >-
 # What is put off for as long as the engine is left as it is.
 swarm_engine_later: >-
   {{ swarm_engine_stated | dict2items | difference(ansible_facts.cluster_host.daemon_json.settings | dict2items) | items2dict }}
-# All of daemon.json. Once the role has written it, this also lacks the keys that were reverted.
+# All of daemon.json, once the role has written it.
 swarm_engine_merged: >-
-  {{ swarm_engine_written.merged | default(ansible_facts.cluster_host.daemon_json.settings)
-     | combine(swarm_engine_wanted) }}
+  {{ ansible_facts.cluster_host.daemon_json['settings' if swarm_engine_guest | bool else 'reverted'] | combine(swarm_engine_wanted) }}
 swarm_engine_listed_certificates: >-
   {{ dict(swarm_engine_registries | map(attribute='name')
           | zip(q('ansible.builtin.file', *swarm_engine_registries | map(attribute='ca'), rstrip=false)))
@@ -93,16 +120,18 @@ swarm_engine_plan: >-
 # Records which settings the engine's process has applied. It does not survive a reboot.
 swarm_engine_record: /run/swarm-agent/engine.json
 swarm_engine_forward_rules: /etc/swarm-agent/forwarding.nft
+# Adding the table first lets its deletion succeed if it is absent.
+swarm_engine_forward_command: >-
+  {{ ['nft', '-f', swarm_engine_forward_rules] if swarm_engine_plan.dropping
+     else ['nft', 'add table inet swarm_forwarding; delete table inet swarm_forwarding'] }}
 swarm_engine_runs_old_program: "{{ ansible_facts.cluster_host.engine.unit.process.outdated | default(false) }}"
 # Whether an upgrade has replaced the program that runs. The package may or may not have restarted it.
 swarm_engine_replaced: >-
   {{ not swarm_engine_guest | bool and ansible_facts.cluster_host.engine.taken_up is not none
      and (swarm_engine_installed is changed or swarm_engine_runs_old_program) }}
-swarm_engine_unit_facts: "{{ ansible_facts.cluster_host.engine.unit }}"
-# Whether it was running and enabled, and the role neither restarts it nor installs packages, whose scripts may stop it.
-swarm_engine_keeps_running: >-
-  {{ swarm_engine_unit_facts.state == 'active' and swarm_engine_unit_facts.enabled
-     and not (swarm_engine_due.restart or swarm_engine_due.missing_commands or swarm_engine_due.upgrade) }}
+# Whether tasks/install.yml has work that must precede the engine's start, or may stop the engine.
+swarm_engine_starts_later: >-
+  {{ swarm_engine_due.restart or swarm_engine_due.missing_commands or swarm_engine_due.upgrade or swarm_engine_due.metrics_port }}
 # Whether the role may change a fact that the agent's role reads or checks. A restart may affect a running agent.
 swarm_engine_outdates_facts: >-
   {{ not ansible_facts.cluster_host.engine.answers

@@ -6,12 +6,12 @@
     - name: Fail if a swarm may already exist
       ansible.builtin.fail:
         msg: >-
-          no manager responds, but {{ (swarm_manager_unreached + swarm_manager_members) | join(', ') }}
+          no manager responds, but {{ (swarm_manager_responses.unreached + swarm_manager_members) | join(', ') }}
           {{ 'cannot be reached' if swarm_manager_members | length == 0 else 'may be members of a swarm' }}:
           start the managers or remove them from the inventory; to create a new swarm anyway, set swarm_force_init to true
       vars:
         swarm_manager_members: >-
-          {{ (swarm_manager_inspected_members + swarm_manager_stopped
+          {{ (swarm_manager_inspected_members + swarm_manager_responses.members
               + q('swarm.cluster.swarm_hosts', 'managers', state='lost')) | unique }}
         swarm_manager_inspected_members: >-
           {{ hostvars | swarm.cluster.swarm_possible_members(
@@ -22,7 +22,7 @@
         - not ansible_check_mode
         - not swarm_force_init | default(false) | bool
         - not swarm_begin_without_all | default(false) | bool
-        - (swarm_manager_unreached + swarm_manager_members) | length > 0
+        - (swarm_manager_responses.unreached + swarm_manager_members) | length > 0
 
     - name: Choose the manager that creates the swarm
       ansible.builtin.set_fact:

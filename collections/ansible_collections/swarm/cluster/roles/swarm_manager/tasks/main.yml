@@ -1,36 +1,12 @@
 ---
-- name: Preflight
-  ansible.builtin.import_tasks: preflight.yml
+# The collection's playbooks check this before they install anything.
+- name: Check that the managers agree on swarm-wide variables
+  swarm.cluster.swarm_inventory:
+    compare_managers: true
+  run_once: true
 
-- name: Find the swarm
-  ansible.builtin.import_tasks: find.yml
-
-- name: Create the swarm if there is none
-  ansible.builtin.include_tasks: create.yml
-  when: swarm_manager_seed == ''
-
-# One at a time, because each new manager changes the majority.
-- name: Join the swarm
-  swarm.cluster.swarm_member:
-    advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
-    data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
-    remote_addrs: "{{ swarm_manager_swarm | swarm.cluster.swarm_join_addresses(ansible_check_mode) }}"
-    join_token: "{{ swarm_manager_swarm.tokens.manager | default(omit) }}"
-  register: swarm_manager_joined
-  throttle: 1
-  when: inventory_hostname != swarm_manager_founder
-
-- name: Configure the node
-  ansible.builtin.include_tasks: node.yml
-  vars:
-    swarm_manager_role: manager
-    swarm_manager_node: "{{ swarm_manager_begun if swarm_manager_joined is skipped else swarm_manager_joined }}"
-
-# The one that was asked so far may be about to become a worker.
-- name: Record the host as a manager
-  ansible.builtin.set_fact:
-    swarm_manager_seed: "{{ inventory_hostname }}"
-  when: not ansible_check_mode
+- name: Create or join the swarm
+  ansible.builtin.import_tasks: join.yml
 
 - name: Declare the swarm's settings
   ansible.builtin.import_tasks: settings.yml

@@ -6,9 +6,12 @@ swarm_manager_kept_labels:
   - swarm-agent.maintenance
   - swarm-agent.docker-node-id
   - swarm-agent.proxy  # follows the group swarm_proxies
-# The managers of this play whose agent reports no error.
-swarm_manager_working: >-
-  {{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) | map('extract', hostvars)
-     | swarm.cluster.swarm_working_managers }}
+swarm_manager_groups:
+  managers: "{{ q('swarm.cluster.swarm_hosts', 'managers') }}"
+  absent: "{{ q('swarm.cluster.swarm_hosts', 'managers', state='absent') }}"
+  workers: "{{ q('swarm.cluster.swarm_hosts', 'workers') }}"
+# The hosts that tasks/ask.yml tries, and what they have returned.
+swarm_manager_candidates: "{{ hostvars | swarm.cluster.swarm_possible_managers(swarm_manager_groups) }}"
+swarm_manager_responses: "{{ swarm_manager_asked | swarm.cluster.swarm_responses }}"
 # Whether this host declares the swarm's settings.
 swarm_manager_declares: "{{ swarm_manager_seed != '' and inventory_hostname == ansible_play_hosts | first }}"

@@ -1,21 +1,8 @@
 ---
-- name: Preflight
-  ansible.builtin.import_tasks: preflight.yml
-
-- name: Find the swarm
-  ansible.builtin.include_role:
-    name: swarm.cluster.swarm_manager
-    tasks_from: find.yml
-
-- name: Check that there is a swarm to join
-  ansible.builtin.fail:
-    msg: >-
-      {{ inventory_hostname }} has no swarm to join: none of the managers responds
-      ({{ q('swarm.cluster.swarm_hosts', 'managers') | join(', ') }});
-      start them, or run the playbook for them first
-  when:
-    - swarm_manager_seed == ''
-    - not ansible_check_mode
+# site.yml needs no second inspection if all hosts that join are new.
+- name: Inspect the host, and find the swarm
+  ansible.builtin.include_tasks: inspect.yml
+  when: swarm_worker_inspects | default(true)
 
 - name: Join the swarm
   swarm.cluster.swarm_member:
@@ -32,3 +19,6 @@
   vars:
     swarm_manager_role: worker
     swarm_manager_node: "{{ swarm_worker_joined }}"
+  when: >-
+    swarm_node_availability is defined or swarm_node_labels is defined
+    or swarm_worker_joined.action == 'none' or swarm_worker_joined.manager

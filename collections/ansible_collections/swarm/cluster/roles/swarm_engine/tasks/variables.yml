@@ -1,0 +1,3 @@
+---
+# Importing this file makes the role's variables available.
+[]

@@ -33,6 +33,7 @@ ROWS = {
     "change": ("a one-line change", "`docker compose up --build`", "s"),
     "bytes": ("bytes sent by a first deployment", "its own layers", "MB"),
     "worker": ("adding a worker to ten hosts", "`ansible -m ping`", "s"),
+    "limited": ("the same with `--limit`", "`ansible -m ping`", "s"),
     "services": (f"unchanged `site.yml` with {SERVICES} services", "one without the list", "s"),
 }
 UNCHANGED_ROWS = {"unchanged": ("an unchanged deployment", "`ssh HOST true`", "s")}
@@ -42,6 +43,7 @@ FIRST_ROWS = {
     "upgrade": ("program sent to that host for an upgrade", "", "MB"),
     "calls": ("SSH calls of a first run", "the peer", ""),
     "release": ("module runs of a release", "", ""),
+    "lines": ("lines printed while adding a worker with `--limit`", "", ""),
     "first": ("first run", "the peer", "s"),
     "repeat": ("unchanged run", "the peer", "s"),
 }
@@ -97,7 +99,7 @@ uplink of 20 Mbit/s. Figures with a range are medians of {runs} runs, and each r
   or smoke test.
 - The *program* is all that crosses the relay during the task that installs it, including Ansible's modules.
   The upgrade keeps the versions of the dependencies.
-- A *release* changes one service with `--tags workloads`.
+- A *release* changes one service with `--tags workloads`. The *lines* include empty ones.
 """
 
 
@@ -123,8 +125,9 @@ def measure_worker(hosts: HostSet, checkout: Path, runs: int) -> Iterator[Sample
         wait_for("the tasks to end", lambda: not swarm.get(1, "/tasks"), timeout=120, every=1)
     playbook.time_growth(hosts, MANY, checkout=checkout)
     for _ in range(runs):
-        took = playbook.measure_addition(hosts, MANY + 1, checkout=checkout)
-        yield Sample("worker", took, playbook.time_ping(playbook.write_inventory(hosts, MANY)))
+        for row, words in (("worker", []), ("limited", [f"--limit={hosts.name(MANY + 1)}"])):
+            took = playbook.measure_addition(hosts, MANY + 1, *words, checkout=checkout)
+            yield Sample(row, took, playbook.time_ping(playbook.write_inventory(hosts, MANY)))
 
 
 def measure(hosts: HostSet, checkout: Path, groups: set[str], runs: int) -> Iterator[Sample]:

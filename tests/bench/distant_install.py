@@ -44,6 +44,7 @@ class PlaybookCost(NamedTuple):
     calls: list[SshCall]
     program_bytes: int  # sent to all hosts during PROGRAM_TASK
     changed: int
+    lines: int
 
 
 def fetch_peer_collection() -> Path:
@@ -140,7 +141,7 @@ class DistantController:
         if process.returncode:
             raise Failure(output)
         changed = sum(map(int, re.findall(r" changed=(\d+) ", output)))
-        return PlaybookCost(seconds, self._recorder.list_calls(), sent, changed)
+        return PlaybookCost(seconds, self._recorder.list_calls(), sent, changed, len(lines))
 
     def close(self) -> None:
         for link in self._links.values():
@@ -215,6 +216,9 @@ def measure_counts(hosts: HostSet, site: SiteRunner) -> Iterator[Sample]:
         source = copy_checkout(Path(folder), "another version\n", "py.typed")
         upgrade = site.run(*alone, swarm_agent_index="none", swarm_agent_source=str(source))
     yield Sample("upgrade", upgrade.program_bytes / 1e6)
+    hosts.remove(WORKER)
+    start_hosts(hosts, [WORKER])
+    yield Sample("lines", site.run(f"--limit={hosts.name(WORKER)}").lines)
     hosts.remove(WORKER)
 
 

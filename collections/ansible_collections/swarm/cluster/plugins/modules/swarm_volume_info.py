@@ -70,7 +70,7 @@ volumes:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._shared.client.requests import Json, build_path
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 

@@ -20,7 +20,7 @@ from typing import Any
 from urllib.parse import quote
 
 from devtools.hosts.hosts import ROOT, HostSet
-from devtools.hosts.shell import Failure, run, wait_for
+from devtools.hosts.shell import Failure, run, stretch, wait_for
 
 SOCKET = "/run/swarm-agent/docker.sock"
 _TASK = re.compile(r"^(?:TASK|RUNNING HANDLER) \[(?:[a-z_.]+ : )?(.*?)\] \**$")
@@ -57,7 +57,7 @@ def play(
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=timeout,
+        timeout=stretch(timeout),
         check=False,
     )
     return Play(done.returncode, done.stdout, frozenset(_changes(done.stdout.splitlines())))

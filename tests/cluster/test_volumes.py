@@ -77,7 +77,7 @@ def test_postgres_never_changes_its_data_silently(lab, tmp_path):
     node = lab.node_id(first)
     db.query("create table orders as select generate_series(1, 100)")
     assert 'only current copy of volume "shop_data"' in ctl("whatif", "lose")
-    assert "give up all its data" in ctl("plan", "shop_db", "--constraint-add", f"node.id!={node}")
+    assert "to start empty" in ctl("plan", "shop_db", "--constraint-add", f"node.id!={node}")
 
     docker("node", "update", "--label-add=swarm-agent.maintenance=true", "--availability=drain", node)
     until(lambda: not lab.containers("shop_db"), "the task to stop", 60)
@@ -87,7 +87,7 @@ def test_postgres_never_changes_its_data_silently(lab, tmp_path):
 
     docker("node", "update", "--availability=drain", node)
     until(lambda: not lab.containers("shop_db"), "the task to stop", 60)
-    assert "give up all its data: run swarmctl volume use shop_data" in ctl("why", "shop_db")
+    assert "to start empty, run swarmctl volume use shop_data" in ctl("why", "shop_db")
     db.service["deploy"] = {"labels": {"swarm-agent.volume-affinity": "prefer"}}
     db.deploy()
     second = db.wait_for_restart()

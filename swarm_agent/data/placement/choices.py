@@ -51,22 +51,20 @@ def format_choices(
         command += " --allow-empty"
     command += advice.format_other_losses(view, target, lacking, siblings)
     is_same_host = target is not None and target.description.hostname == claim.current.hostname
-    service = slot_volumes.find_service(view, claim)
-    is_database = service is not None and _is_database(service)
     if is_directory(claim.volume) and has_copy and is_same_host:
         return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
     if has_copy:
         copy = "another task's copy" if target and target.id in used else "the older copy"
         without = f"to continue from {copy} on {quoted_node}, run {command}"
-    elif is_database and not claim.current.deleted:
-        needs = f"make sure that {quoted_node} has the directory, and " * is_directory(claim.volume)
-        without = f"only if the database is lost for good, give up all its data: {needs}run {command}"
     elif is_directory(claim.volume):
         without = f"to start without it, make sure that {quoted_node} has the directory, and run {command}"
     else:
         without = f"to start empty, run {command}"
-    if service is not None and not is_database:
+    service = slot_volumes.find_service(view, claim)
+    if service is not None and not _is_database(service):
         without += _format_declarations(view, service, claim)
+    elif service is not None and not (has_copy or claim.current.deleted):
+        without += "; that gives up the whole database, so do it only if its data is lost for good"
     if claim.current.deleted:
         return without
     move = _format_move(view, claim, node, itertools.chain([target], targets)) if node and target else ""

@@ -360,9 +360,9 @@ def test_a_database_is_not_offered_the_remedies_of_a_cache(site, program, may_be
     site.do(site.cluster.create("shop_app", 1, Container=container, TaskTemplate=dict(WORKERS)))
     site.project.sleep(15)
     site.cut_power(site.write(VOLUME))
-    offers = ("volume-affinity=prefer", "mount them read-only", "to start empty")
+    offers = ("volume-affinity=prefer", "mount them read-only")
     assert [one in site.read_findings() for one in offers] == [may_be_cache] * len(offers)
-    assert ("give up all its data" in site.read_findings()) != may_be_cache
+    assert ("gives up the whole database" in site.read_findings()) != may_be_cache
     site.follow_advice()
     assert len(site.list_hosts()) == 1
 

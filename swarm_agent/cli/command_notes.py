@@ -23,10 +23,6 @@ NOTES = {
         new sources and moved tags, which a plan shows. In JSON, these services are `HeldChanges`, and
         `HeldBack` has all others.
 
-        A missing variable is found by the names that the stack has recorded. After `docker stack deploy`,
-        for a new variable, and with `--only`, the deployed values are compared instead. That misses ports,
-        replicas and the contents of configs, and refuses an edited default once.
-
         A build is compared only by its layers if it has `no_cache`, `no_cache_filter`, `pull`, `ssh`,
         `additional_contexts` or a remote context, or if its Dockerfile has `ONBUILD`, another `syntax` than
         Docker's, or an `ADD` with a URL or a variable. The same holds if the context has more than 256 MiB
@@ -90,18 +86,11 @@ NOTES = {
         - `set aside`: it was renamed when its service was removed.
         - `missing`: its node has lost it, and the task waits for a restore or a failover.""",
     "volume move": """
-        Ctrl-C does not end a move, but `swarmctl volume cancel VOLUME` does. If the move fails, or the task
-        has not started after 10 minutes, the service continues on the source. If it has started but fails
-        three times or stays unhealthy, it may have written, so the volume stays on the target, and the
-        error names the way back.
+        Ctrl-C does not end a move, but `swarmctl volume cancel VOLUME` does.
 
         A transfer has no bandwidth limit. It fails with less than 256 MiB free on the target, or after 3
         minutes without data. Nodes are chosen without regard to the data's size, but a copy that does not
         fit fails before any task stops.""",
-    "notify silence": """
-        Silencing a node also suppresses, for the whole swarm, what a missing node can cause: missing
-        replicas, stuck updates, overdue jobs, unavailable volumes and standbys, and a missing spare manager
-        or leader. The loss of another host is still reported.""",
     "route logs": """
         The proxy always logs its own errors. It logs a task's responses only while somebody follows the log
         without `--errors`, or with the label `swarm-agent.http.log: all`. Records have no query strings,

@@ -55,7 +55,7 @@ def find_deadline(view: View, service: Service, task: Task, changed_at: int, now
     if 0 < allowed <= now - began:
         began = max(began, _find_stop_time(view, task))
     if is_stated:
-        return StartDeadline(allowed and began + allowed, allowed)
+        return StartDeadline(began + allowed if allowed else 0, allowed)
 
     at, waits_since = began + allowed, max(changed_at, task.updated_at)
     if not is_upgrading:
@@ -71,7 +71,7 @@ def find_deadline(view: View, service: Service, task: Task, changed_at: int, now
 def get_wait_deadline(service: Service, changed_at: int) -> StartDeadline:
     """Return by when a change must get its tasks, as when it waits for a job."""
     allowed = options(service.spec.labels).progress_deadline
-    return StartDeadline(allowed and changed_at + allowed, allowed)
+    return StartDeadline(changed_at + allowed if allowed else 0, allowed)
 
 
 def _list_slot(view: View, task: Task) -> list[Task]:

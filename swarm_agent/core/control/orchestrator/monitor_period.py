@@ -39,10 +39,15 @@ def request_confirmations(tx: Transaction, requests: Iterable[Request]) -> None:
         for task, period in current
         if task is not None
         and _can_confirm(tx.view, task)
-        and not task.status.ran_for < task.monitor <= period
+        and not (is_unanswered(task) and task.monitor <= period)
     )
     for task in itertools.islice(due, MAX_REQUESTS):
         tx.put(task)
+
+
+def is_unanswered(task: Task) -> bool:
+    """Return whether the task's node has been asked for a confirmation, and has not given it yet."""
+    return task.status.ran_for < task.monitor
 
 
 def is_confirmation(change: Change) -> bool:

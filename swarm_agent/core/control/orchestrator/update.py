@@ -1,7 +1,7 @@
 """Rolling updates and rollbacks. ``advance`` reads in the order of events:
 
 1. An update begins when a slot has no task of the current revision.
-2. ``verdict`` judges the slots that have a new task.
+2. ``update_verdict`` judges the slots that have a new task.
 3. If the change has failed, the update pauses or rolls back. It always pauses if a new image may have run on
    the service's data (``upgrades``). A pause stops no task, and new tasks that crash are still restarted.
 4. Otherwise the next slots get their new tasks. A slot's turn ends when its new task runs, without waiting
@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.left_data import bookkeeping
-from swarm_agent.core.control.orchestrator import dependencies, protection, upgrades, verdict
+from swarm_agent.core.control.orchestrator import dependencies, protection, update_verdict, upgrades, verdict
 from swarm_agent.core.control.orchestrator.slot import keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.orchestrator.update_placement import GRACE, UNPLACED, classify_unplaced
@@ -61,15 +61,14 @@ def advance(tx: Transaction, service: Service, index: SlotIndex) -> StepsTo[list
         return []
     progress = measure_progress(tx, service, index)
     if not going(service):
-        has_unplaced = any(slot.old and slot.task and not slot.task.node_id for slot in progress.slots)
-        if not (progress.has_slots_left or (has_unplaced and service.update_status is None)):
+        if not _needs_update(service, progress):
             return []
         service = _begin(tx, service)
         progress = measure_progress(tx, service, index)
 
     progress = yield from classify_unplaced(tx, service, index, progress)
-    failed = verdict.find_failed_slots(tx, service, progress)
-    found = verdict.judge_update(tx, service, failed, progress.total)
+    failed = update_verdict.find_failed_slots(tx, service, progress)
+    found = update_verdict.judge_update(tx, service, failed, progress.total)
     if _act_on(tx, service, found) or found.holds_update:
         return []
     if progress.has_slots_left:
@@ -84,7 +83,7 @@ def await_jobs(tx: Transaction, service: Service) -> None:
     if service.update_status is None:
         service = _begin(tx, service)
     if going(service):
-        _act_on(tx, service, verdict.judge_held_update(tx.view, service, tx.now))
+        _act_on(tx, service, update_verdict.judge_held_update(tx.view, service, tx.now))
 
 
 def resume(tx: Transaction, service: Service) -> Service:
@@ -105,6 +104,12 @@ def resume(tx: Transaction, service: Service) -> Service:
         if found.has_failed:
             return _set_status(tx, service, replace(status, is_retried=False))
     return service
+
+
+def _needs_update(service: Service, progress: UpdateProgress) -> bool:
+    """Return whether a slot lacks a task of the current revision, or a node for the one that it has."""
+    has_unplaced = any(slot.old and slot.task and not slot.task.node_id for slot in progress.slots)
+    return progress.has_slots_left or (has_unplaced and service.update_status is None)
 
 
 def _begin(tx: Transaction, service: Service, *, back: bool = False) -> Service:
@@ -132,9 +137,8 @@ def _apply_failure_action(tx: Transaction, service: Service, failure: ServiceCha
     lacks_volume = task is not None and any(rule.blocks_task(tx.view, service, task) for rule in rules)
     before = previous_of(tx.view, service)
     if lacks_volume and not (wants_rollback and dependencies.has_older_task(tx.view, service)):
-        _pause(
-            tx, service, failure, replace(status, awaits_volume=True)
-        )  # the old revision needs the volume too
+        # The old revision needs the volume too.
+        _pause(tx, service, failure, replace(status, awaits_volume=True))
     elif not wants_rollback or status.is_rollback or before is None or service.previous_spec is None:
         _pause(tx, service, failure, status)
     elif risk := upgrades.describe_rollback_risk(tx.view, service, service.previous_spec):
@@ -215,16 +219,15 @@ def _replace_next(
     """Create as many new tasks as the parallelism allows. With stop-first, they are only prepared for now."""
     status, settings, key = service.update_status, get_settings(service), Key(KeyKind.SERVICE, service.id)
     assert status is not None
-    if protection.is_needed(
-        tx, service, key, before=status.started_at
-    ):  # later work may need the new revision
+    # Only older work counts, because later work may need the new revision.
+    if protection.is_needed(tx, service, key, before=status.started_at):
         return []
-    ends = _list_end_times(progress, failed)
-    resting = [at + settings.delay for at in ends if at and at + settings.delay > tx.now]
+    in_flight, ends = _survey_turns(progress, failed)
+    resting = [at + settings.delay for at in ends if at + settings.delay > tx.now]
     resting += progress.list_delay_ends(settings.delay, tx.now)
     if resting:
         tx.wake(key, min(resting))
-    room = max(0, settings.parallelism - ends.count(0) - len(resting)) if settings.parallelism else None
+    room = max(0, settings.parallelism - in_flight - len(resting)) if settings.parallelism else None
     free = (
         (slot_key, old)
         for slot_key, old in _list_in_order(index, progress)
@@ -259,13 +262,15 @@ def _list_in_order(index: SlotIndex, progress: UpdateProgress) -> Iterator[tuple
         yield key, left[key] if key in left else [older[key]]
 
 
-def _list_end_times(progress: UpdateProgress, failed: FailedSlots) -> list[int]:
-    """Return when the update stopped waiting for each of ``progress.slots``; 0 where it still waits."""
-    return [
+def _survey_turns(progress: UpdateProgress, failed: FailedSlots) -> tuple[int, list[int]]:
+    """Return how many of ``progress.slots`` the update still waits for, and when the other turns ended."""
+    ends = [
         slot.reached_at or (failed[slot.key].stalled_at if slot.key in failed else 0)
         for slot in progress.slots
         if slot.is_tried and (slot.reached_at or slot.task is not None)
     ]
+    ended = [at for at in ends if at]
+    return len(ends) - len(ended), ended
 
 
 # --- the end ------------------------------------------------------------------------------------------------
@@ -274,9 +279,9 @@ def _is_over(tx: Transaction, service: Service, progress: UpdateProgress, failed
 
     A slot that has crashed must recover first, so that its next crash still has the failure action.
     """
-    ends = _list_end_times(progress, failed)
+    in_flight, ends = _survey_turns(progress, failed)
     others = [(slot, slot.task) for slot in progress.slots if slot.task and slot.key not in failed]
-    if 0 in ends or any(slot.old for slot, _ in others):
+    if in_flight or any(slot.old for slot, _ in others):
         return False
     starts, monitor = [*ends, *progress.running.values()], get_settings(service).monitor
     until = max(starts, default=0) + monitor

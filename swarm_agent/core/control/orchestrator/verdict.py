@@ -1,21 +1,18 @@
-"""Decides whether a service's change has worked, and stores that in its record, once. Pure.
+"""Decides whether a service's change has worked. ``store`` writes that into its record, once.
 
-This is the only judge: the update's failure action, deployments and waiting clients read the record.
-The first rule that applies decides:
+The update's failure action, deployments and waiting clients only read the record. While an update replaces
+tasks, ``update_verdict`` decides. At all other times ``judge`` does, by the first rule that applies:
 
 1. The service is stopped: succeeded once its tasks have ended. A job with a schedule counts only in a run.
 2. Its update is paused: failed, or pending if a user paused it.
-3. It waits for a job that has failed, or its update has waited for one until the deadline: failed.
+3. It waits for a job that has failed: failed.
 4. More of its slots have failed than ``max_failure_ratio`` allows, or all of them: failed. A slot fails if
-   - its task does not run by its deadline (``deadlines``);
-   - its tasks exit early ``MAX_FAILURES`` times in a row, one times out at its start, or they are given up;
-   - during an update, a new task fails within the monitor period, a second one fails, or no node will accept
-     one (``update_placement``). A task whose image cannot be pulled has failed, and so has one that ends for
-     good before the old one was stopped. During the retry of a paused update, any exit counts.
+   - its task does not run by its deadline (``deadlines``), or its node does not confirm that it runs; or
+   - its tasks exit early ``MAX_FAILURES`` times in a row, one times out at its start, or they are given up.
+     During the retry of a paused update, any exit counts.
 5. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
-6. Its update is in progress: pending. With the failure action ``continue``, rules 3 to 5 wait for its end.
-7. A slot has no task that runs, or has crashed and not yet recovered (``recovery``): pending.
-8. Its new tasks have outlived the monitor period and ``MIN_MONITOR`` (``monitor_period``), or have completed:
+6. A slot has no task that runs, or has crashed and not yet recovered (``recovery``): pending.
+7. Its new tasks have outlived the monitor period and ``MIN_MONITOR`` (``monitor_period``), or have completed:
    succeeded. Tasks that ran before the change are not watched again, so a scaling down or a rollback to them
    succeeds at once.
 
@@ -25,7 +22,7 @@ deployed with it have started. All times come from the store, so a new leader re
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -33,8 +30,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.orchestrator import deadlines, dependencies, global_, monitor_period, stopping
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_failed, ran_long
-from swarm_agent.core.control.orchestrator.update_placement import UNPLACED, describe_unplaced
-from swarm_agent.core.control.orchestrator.update_progress import SlotProgress, UpdateProgress
+from swarm_agent.core.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.core.control.orchestrator.update_takeover import get_settings
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.service_changes import get_change
@@ -123,7 +119,7 @@ def store(tx: Transaction, service: Service, verdict: Verdict) -> Service:
 
 
 def judge(view: View, service: Service, change: ServiceChange, now: int) -> Verdict:
-    """Apply the rules to a service. While its update replaces tasks, ``judge_update`` does so."""
+    """Apply the rules to a service. It stays pending while its update replaces tasks."""
     status = service.update_status
     if service.stopped_at:
         is_over = stopping.has_stopped(view, service.id)
@@ -139,13 +135,13 @@ def judge(view: View, service: Service, change: ServiceChange, now: int) -> Verd
     if not state.is_settled and (failure := dependencies.describe_failure(view, service)):
         if now < change.opened_at + MIN_MONITOR and dependencies.awaits_retry(view, service):
             return Verdict(reason=StateReason.DEPENDENCY, until=now + POLL)
-        return _fail(StateReason.DEPENDENCY_FAILED, failure)
+        return fail(StateReason.DEPENDENCY_FAILED, failure)
     if (last := state.failure) is not None:
-        return _fail(StateReason.GIVEN_UP, describe_exit(view, last, last.failures + 1), last)
+        return fail(StateReason.GIVEN_UP, describe_exit(view, last, last.failures + 1), last)
     verdict = _SlotJudge(view, service, change, now).judge_all(state)
     if verdict.has_failed:
         return verdict
-    requests = _judge_requests(view, service, now)
+    requests = judge_requests(view, service, now)
     if requests is None or (verdict.state == ChangeState.PENDING and not requests.has_failed):
         return verdict
     return requests
@@ -156,123 +152,26 @@ def judge_retry(view: View, service: Service, now: int) -> Verdict:
     return _SlotJudge(view, service, get_change(service), now).judge_tried(classify_slots(view, service, now))
 
 
-def judge_held_update(view: View, service: Service, now: int) -> Verdict:
-    """Apply rule 3 to an update whose revision waits for a job."""
-    if now < (until := dependencies.get_settle_time(view, service, now)):
-        return Verdict(until=until)
-    if get_settings(service).failure_action == "continue":
-        return Verdict()
-    failure = dependencies.describe_failure(view, service)
-    deadline = deadlines.get_wait_deadline(service, get_change(service).opened_at)
-    if not failure and deadline.is_missed(now) and (waits := dependencies.unmet(view, service)):
-        failure = f"it still {waits} after {duration_text(deadline.allowed)}"
-    if failure:
-        return _fail(StateReason.UPDATE_FAILED, failure, cause=Cause.DEPENDENCY)
-    return Verdict(until=deadline.at if deadline.at > now else 0)
-
-
-def judge_update(
-    tx: Transaction, service: Service, failed: Mapping[int | str, Verdict], total: int
-) -> Verdict:
-    """Apply rules 4 to 6 to an update. ``failed``: from ``find_failed_slots``, of ``total`` slots."""
-    settings, errors, status = get_settings(service), service.route_errors, service.update_status
-    if settings.failure_action == "continue":
-        return Verdict()
-    if _exceeds(len(failed), total, settings.max_failure_ratio):
-        last = failed[max(failed)]
-        if last.task is not None and last.reason == StateReason.NO_NODE:
-            return last._replace(message=describe_unplaced(tx, service, last.task))
-        return last
-    # If the old tasks were no better, this update may be the fix. If only another service's route fails, no
-    # task is left to replace, and the remedy may be a change of that service. Both are judged afterwards.
-    if errors is None or errors.broken_by or (errors.routed_service and settings.failure_action == "pause"):
-        return Verdict()
-    if (status is not None and status.is_rollback) or not route_errors.is_fatal(service):
-        return Verdict()
-    return _judge_requests(tx.view, service, tx.now) or Verdict()
-
-
 def judge_confirmations(
     view: View, service: Service, tasks: Iterable[Task], period: int, now: int
 ) -> Verdict:
-    """Apply rule 8 to tasks whose period is over. It fails if a node does not confirm one by the deadline."""
+    """Apply rule 7 to tasks whose period is over. It fails if a node does not confirm one by the deadline."""
     waiting = [task for task in tasks if not monitor_period.has_outlived(view, task, period, now)]
     for task in waiting:
         deadline = deadlines.get_wait_deadline(service, task.updated_at)
-        if task.monitor > task.status.ran_for and deadline.is_missed(now):
+        if monitor_period.is_unanswered(task) and deadline.is_missed(now):
             text = (
                 f"its node did not confirm within {duration_text(deadline.allowed)} that task {task.id} runs"
             )
-            return _fail(StateReason.UPDATE_FAILED, text, task)
+            return fail(StateReason.UPDATE_FAILED, text, task)
     if waiting:
         return Verdict(until=now + POLL, requests=tuple((task, period) for task in waiting))
     return Verdict(ChangeState.SUCCEEDED, evidence=ChangeEvidence.STEADY)
 
 
-def find_failed_slots(
-    tx: Transaction, service: Service, progress: UpdateProgress
-) -> dict[int | str, Verdict]:
-    """Apply rule 4 to each slot of an update, and set a timer for the next deadline."""
-    opened_at, monitor = get_change(service).opened_at, get_settings(service).monitor
-    failed: dict[int | str, Verdict] = {}
-    for slot in progress.slots:
-        if stall := _find_stall(tx, service, slot, opened_at):
-            failed[slot.key] = stall
-        if last := _find_fatal_exit(tx, service, slot, monitor):
-            verdict = _fail(StateReason.TASK_FAILED, describe_exit(tx.view, last), last)
-            failed[slot.key] = verdict._replace(stalled_at=stall.stalled_at if stall else 0)
-    return failed
-
-
-# --- a slot during an update --------------------------------------------------------------------------------
-def _find_fatal_exit(tx: Transaction, service: Service, slot: SlotProgress, monitor: int) -> Task | None:
-    for count, task in enumerate(slot.exits):
-        if count or not task.status.started_at or ended_at(task) - task.status.started_at < monitor:
-            return task
-    if slot.is_tried and slot.task is None and any(task.ready for task in slot.old):
-        own = (task for task in tx.at(service.id, slot.key) if up_to_date(tx.view, task))
-        return max(
-            (task for task in own if task.status.state == TaskState.COMPLETE), key=ended_at, default=None
-        )
-    if not slot.is_tried or slot.task is None or slot.task.failures < MAX_FAILURES:
-        return None
-    state = classify_slot(tx.view, service, tx.at(service.id, slot.key), tx.now)  # exits with 0 count here
-    return state.exit if state.failures >= MAX_FAILURES else None
-
-
-def _find_stall(tx: Transaction, service: Service, slot: SlotProgress, opened_at: int) -> Verdict | None:
-    """Return the failure of a slot whose task has missed its deadline, or will get no node."""
-    task = slot.task
-    if task is None or not slot.is_tried or task.status.state >= TaskState.RUNNING:
-        return None
-    deadline = deadlines.find_deadline(tx.view, service, task, opened_at, tx.now)
-    if not (slot.is_unplaceable or deadline.is_missed(tx.now)):
-        if deadline.at:
-            tx.wake(Key(KeyKind.SERVICE, service.id), deadline.at)
-        return None
-    if task.status.state == TaskState.PENDING:
-        verdict = _fail(StateReason.NO_NODE, "", task)  # its message is costly, and rarely needed
-    elif task.awaits_port:
-        verdict = _fail(StateReason.NOT_LISTENING, f"task {task.id} is still {task.status.message}", task)
-    else:
-        verdict = _fail(StateReason.UPDATE_FAILED, _describe_stall(service, task, deadline.allowed), task)
-    return verdict._replace(stalled_at=task.status.timestamp if slot.is_unplaceable else deadline.at)
-
-
-def _describe_stall(service: Service, task: Task, allowed: int) -> str:
-    if task.status.cause != Cause.STILL_UNHEALTHY:
-        return f"task {task.id} made no progress within {duration_text(allowed)}"
-    check = defaults.container(service.spec.task_template).healthcheck
-    text = f"task {task.id} is unhealthy after its start period"
-    if not (check and check.start_period):  # the image's own check may have one
-        advice = " (a slow start needs a longer start_period)" if check and check.test else ""
-        text = f"task {task.id} is still unhealthy{advice}"
-    return ": ".join(filter(None, (text, task.status.err)))
-
-
-# --- the slots at other times -------------------------------------------------------------------------------
+# --- the slots ----------------------------------------------------------------------------------------------
 class _SlotJudge:
-    """Applies rules 4, 7 and 8 to a service whose tasks no update is replacing."""
+    """Applies rules 4, 6 and 7 to a service whose tasks no update is replacing."""
 
     def __init__(self, view: View, service: Service, change: ServiceChange, now: int) -> None:
         self._view, self._service, self._change, self._now = view, service, change, now
@@ -293,7 +192,7 @@ class _SlotJudge:
             deadline = deadlines.get_wait_deadline(self._service, self._change.opened_at)
             if self._service.update_status is None and not deadline.is_missed(self._now):
                 return Verdict(reason=StateReason.NOT_APPLIED, until=deadline.at)
-            return _fail(StateReason.NOT_APPLIED, "no task was replaced")
+            return fail(StateReason.NOT_APPLIED, "no task was replaced")
         verdict = self._sum_up([self._judge_slot(slot) for slot in current], len(slots))
         if verdict.state == ChangeState.SUCCEEDED and self._lacks_tasks(state):
             return Verdict(reason=StateReason.NO_TASK, until=self._now + MIN_MONITOR)
@@ -307,7 +206,7 @@ class _SlotJudge:
     def _sum_up(self, verdicts: list[Verdict], total: int) -> Verdict:
         failed = [one for one in verdicts if one.has_failed]
         ratio = 0 if self._runs_once else get_settings(self._service).max_failure_ratio
-        if _exceeds(len(failed), total, ratio) or 0 < len(failed) == len(verdicts):
+        if exceeds_ratio(len(failed), total, ratio) or 0 < len(failed) == len(verdicts):
             return failed[0]
         if pending := [one for one in verdicts if one.state == ChangeState.PENDING]:
             until = min(filter(None, (one.until for one in pending)), default=0)
@@ -327,7 +226,7 @@ class _SlotJudge:
             if ended_at(last) < self._change.opened_at and self._now < until:
                 return Verdict(reason=slot.reason, task=last, until=until)
             reason = StateReason.TASK_FAILED if self._is_retry else slot.reason
-            return _fail(reason, describe_exit(self._view, last, slot.failures), last)
+            return fail(reason, describe_exit(self._view, last, slot.failures), last)
         if slot.running is None:
             return self._judge_starting(slot)
         if slot.working is None or (last and not self._runs_once and self._is_crash(last)):
@@ -354,12 +253,12 @@ class _SlotJudge:
         if not deadline.is_missed(self._now):
             return Verdict(reason=slot.reason, task=culprit, until=deadline.at)
         cause = f", because {slot.fault.cause}" if slot.fault is not None else ""
-        return _fail(
+        return fail(
             slot.reason, f"a task did not start within {duration_text(deadline.allowed)}{cause}", culprit
         )
 
     def _judge_running(self, task: Task) -> Verdict:
-        """Apply rule 8. A change that is only judged again asks for no confirmation."""
+        """Apply rule 7. A change that is only judged again asks for no confirmation."""
         is_new = self._is_new(max(task.created_at, task.status.started_at))
         period = max(self._monitor, MIN_MONITOR) if is_new else MIN_MONITOR
         until = task.running_since + period
@@ -408,20 +307,18 @@ class _SlotJudge:
 
 
 # --- failures -----------------------------------------------------------------------------------------------
-def _fail(reason: StateReason, message: str, task: Task | None = None, cause: str = "") -> Verdict:
+def fail(reason: StateReason, message: str, task: Task | None = None, cause: str = "") -> Verdict:
     return Verdict(ChangeState.FAILED, reason, task, message, cause or _CAUSES.get(reason, Cause.NO_PROGRESS))
 
 
-def _exceeds(failed: int, total: int, ratio: float) -> bool:
+def exceeds_ratio(failed: int, total: int, ratio: float) -> bool:
     return failed / max(1, total) > ratio
 
 
-def _judge_requests(view: View, service: Service, now: int) -> Verdict | None:
+def judge_requests(view: View, service: Service, now: int) -> Verdict | None:
     """Apply rule 5; return None if nothing is suspected."""
     if (errors := service.route_errors) is not None and (failure := route_errors.describe_failure(service)):
-        verdict = _fail(
-            StateReason.UPDATE_FAILED, failure, view.tasks.get(errors.task_id), Cause.ROUTE_ERRORS
-        )
+        verdict = fail(StateReason.UPDATE_FAILED, failure, view.tasks.get(errors.task_id), Cause.ROUTE_ERRORS)
         return verdict._replace(route=errors.url)
     until = route_errors.get_decision_time(service)
     return Verdict(until=until, holds_update=True) if now < until else None
@@ -433,9 +330,9 @@ def _recall_pause(view: View, service: Service) -> Verdict:
     assert status is not None
     code, task = status.cause.code, view.tasks.get(status.cause.task_id)
     if code == Cause.TASK_ENDED and task is not None:
-        return _fail(StateReason.TASK_FAILED, describe_exit(view, task), task)
+        return fail(StateReason.TASK_FAILED, describe_exit(view, task), task)
     reason = StateReason(code) if code in (Cause.NO_NODE, Cause.NOT_LISTENING) else StateReason.UPDATE_FAILED
-    return _fail(reason, status.message, task, code)._replace(route=status.cause.route)
+    return fail(reason, status.message, task, code)._replace(route=status.cause.route)
 
 
 def _refine_cause(tx: Transaction, service: Service, verdict: Verdict) -> str:

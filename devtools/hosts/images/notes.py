@@ -27,6 +27,10 @@ rm -r include share lib/*.a lib/python3.*/config-* lib/python3.*/ensurepip lib/p
 strip bin/python3 lib/python3.*/lib-dynload/*.so
 """
 _PIP_CONF = "[install]\nno-index = true\nfind-links = /wheels\n"
+# Like the official one, it runs any other command instead of the server.
+_ENTRYPOINT = f"""#!/bin/sh -e
+case ${{1:-postgres}} in postgres | -*) ;; *) exec "$@" ;; esac
+{postgres.START}"""
 _POSTGRES = projects.RECIPES["images.test/postgres"]
 _RECIPES = {
     "postgres:15": replace(
@@ -34,7 +38,7 @@ _RECIPES = {
         # Backups recognize the server by the official image's command.
         config={**_POSTGRES.config, "Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["postgres"]},
         programs=(*_POSTGRES.programs, f"{POSTGRES}/bin/pg_basebackup", "/usr/bin/tar"),
-        files={"/usr/local/bin/docker-entrypoint.sh": f"#!/bin/sh -e\n{postgres.START}"},
+        files={"/usr/local/bin/docker-entrypoint.sh": _ENTRYPOINT},
     ),
     f"python:{_PYTHON}-slim": Recipe(
         {"Cmd": ["python3"]},

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import jinja2
-import yaml
 from ansible import constants
 from ansible.errors import AnsibleError, AnsibleUndefinedVariable
+from ansible.module_utils.common.yaml import yaml_load
 from ansible.template import Templar, is_trusted_as_template
 from ansible_collections.swarm.cluster.plugins.plugin_utils import workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import Variables
@@ -59,14 +59,14 @@ def load_role_options(role: str = "*") -> dict[str, Any]:
     if role == "*":
         roles = sorted(path.parents[1].name for path in _COLLECTION.glob("roles/*/meta/argument_specs.yml"))
         return {name: option for one in roles for name, option in load_role_options(one).items()}
-    specs = yaml.safe_load((_COLLECTION / "roles" / role / "meta/argument_specs.yml").read_text())
+    specs = yaml_load((_COLLECTION / "roles" / role / "meta/argument_specs.yml").read_text())
     entries = specs["argument_specs"].values()
     return {name: option for entry in entries for name, option in (entry.get("options") or {}).items()}
 
 
 @functools.cache
 def load_playbook_options() -> dict[str, Any]:
-    return dict(yaml.safe_load((_COLLECTION / "meta/options.yml").read_text()))
+    return dict(yaml_load((_COLLECTION / "meta/options.yml").read_text()))
 
 
 def select_tags(tags: Collection[str], variables: Variables, import_tags: Collection[str]) -> set[str]:

@@ -39,9 +39,9 @@ swarm_agent_files:
       {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
   - path: /etc/systemd/system/swarm-agent-wireguard.service
     state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
+    content: "{{ lookup('swarm.cluster.swarm_template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
   - path: /etc/systemd/system/swarm-agent-shutdown.service
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-shutdown.service.j2') }}"
+    content: "{{ lookup('swarm.cluster.swarm_template', 'swarm-agent-shutdown.service.j2') }}"
   # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
   - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
     content: |
@@ -69,10 +69,10 @@ swarm_agent_files:
   # Where docker.socket listens, and the link at its usual path after a reboot.
   - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+    content: "{{ lookup('swarm.cluster.swarm_template', 'docker.socket.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
   - path: /etc/tmpfiles.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+    content: "{{ lookup('swarm.cluster.swarm_template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
   - path: /etc/environment
     state: "{{ 'line' if swarm_agent_socket == 'context' else 'no_line' }}"
     content: "{{ swarm_agent_environment_line }}"
@@ -238,7 +238,7 @@ swarm_agent_used_ports: >-
 # Outside the state directory, which reset.yml deletes.
 swarm_agent_pool_path: /var/lib/swarm-volumes
 swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
-swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
+swarm_agent_toml: "{{ lookup('swarm.cluster.swarm_template', 'agent.toml.j2') }}"
 # The defaults that the swarm's declarations need. The playbooks derive them from the managers' variables.
 swarm_agent_implied: >-
   {{ cluster_variable_check.implied | default({})
@@ -286,11 +286,10 @@ swarm_agent_obstacles: >-
      | select('in', swarm_agent_firewall | dict2items | selectattr('value') | map(attribute='key') | list) }}
 swarm_agent_is_running: "{{ ansible_facts.cluster_host.units.values() | map(attribute='process') is any }}"
 swarm_agent_is_proxy: "{{ lookup('swarm.cluster.swarm_group', 'proxies') in group_names }}"
-# Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
-# is slow, so these are rendered once, without the digest, and others only if their file is to exist.
+# Each unit file passes a digest of itself to the process that it starts. These are the texts without it.
 swarm_agent_unmarked:
-  swarm-agent-net.service: "{{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2') }}"
-  swarm-agent.service: "{{ lookup('ansible.builtin.template', 'swarm-agent.service.j2') }}"
+  swarm-agent-net.service: "{{ lookup('swarm.cluster.swarm_template', 'swarm-agent-net.service.j2') }}"
+  swarm-agent.service: "{{ lookup('swarm.cluster.swarm_template', 'swarm-agent.service.j2') }}"
 # What belongs to a version and is put back with it.
 swarm_agent_own_files:
   - /etc/swarm-agent/agent.toml

@@ -107,8 +107,11 @@ swarm_agent_objections:
     {{ swarm_agent_socket == 'replace' and ansible_facts.cluster_host.engine.answers
        and (not ansible_facts.cluster_host.engine.socket_unit or swarm_engine_socket | default('', true) != '') }}
   pin: "{{ 0 < swarm_agent_feature_level | int < 15 }}"
-  metadata: "{{ ansible_facts.cluster_host.metadata.cloud | default('') != '' and swarm_agent_closes_metadata and swarm_agent_metadata_list is none }}"
-  firewall: "{{ 'is_firewalld_strict' in swarm_agent_obstacles or (swarm_agent_obey_firewall | bool and swarm_agent_obstacles | length > 0) }}"
+  metadata: >-
+    {{ ansible_facts.cluster_host.metadata.cloud | default('') != '' and swarm_agent_closes_metadata
+       and swarm_agent_metadata_list is none }}
+  firewall: >-
+    {{ 'is_firewalld_strict' in swarm_agent_obstacles or (swarm_agent_obey_firewall | bool and swarm_agent_obstacles | length > 0) }}
   bypass: >-
     {{ swarm_agent_firewall.active | default([]) | length > 0 and swarm_agent_obey_firewall | bool
        and (swarm_agent_firewall.is_bypassed or swarm_agent_takes_over) }}

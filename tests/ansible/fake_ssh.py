@@ -37,7 +37,7 @@ FIT_FOR_AGENT = {
     "libc": ["glibc"],
     "python": {"version": [3, 11]},
     "agent_python": {"error": "", "package": ""},
-    "platform": {"has_repository": False, "has_engine": True},
+    "platform": {"has_repository": False, "has_engine": True, "volumes": {}, "certificates": {}, "relay": {}},
     "kernel": {"wireguard": True},
     "units": {"swarm-agent.service": ACTIVE},
     "proxy": {"installed": False, "present": True, "configured": True, "version": [3, 0], "users": []},

@@ -51,7 +51,7 @@ def test_unchanged_swarm_has_no_work():
 
 def test_new_worker_involves_only_one_other_host():
     planned = plan(new=build_host("new"))
-    assert (planned["tasks"], planned["changed_hosts"], planned["workers"]) == (["ports"], ["new"], ["new"])
+    assert (planned["tasks"], planned["converging"], planned["workers"]) == (["ports"], ["new"], ["new"])
     both = ["new", "m1"]
     assert list_plays(planned) == {"prepare": both, "converge": both, "workers": both, "test": ["new"]}
     assert planned["relay"] == {"manager": "m1", "nodes": {"m1": "m1", "w1": "w1"}}
@@ -68,7 +68,7 @@ def test_agents_of_the_previous_release_are_probed_over_ssh():
 def test_running_members_wait_for_a_removal(removes_later, tasks):
     hosts = {"w1": build_host("w1", **CHANGED), "new": build_host("new")}
     planned = plan(leaving=["lost"], postpones_restarts=True, removes_later=removes_later, **hosts)
-    assert (planned["changed_hosts"], planned["postponed"], planned["tasks"][1:]) == (["new"], ["w1"], tasks)
+    assert (planned["converging"], planned["postponed"], planned["tasks"][1:]) == (["new"], ["w1"], tasks)
     assert (planned["plays"]["finish"], planned["finishes_on_one"]) == (["m1", "w1", "new", "lost"], False)
 
 

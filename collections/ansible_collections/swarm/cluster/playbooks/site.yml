@@ -102,14 +102,14 @@
     - name: Converge the engine
       ansible.builtin.import_role: {name: swarm.cluster.swarm_engine, tasks_from: converge.yml, public: true}
       tags: [engine]
-      when: inventory_hostname in cluster_plan.changed_hosts
+      when: inventory_hostname in cluster_plan.converging
 
     - name: Converge the agent
       ansible.builtin.import_role: {name: swarm.cluster.swarm_agent, tasks_from: converge.yml}
       tags: [agent]
       vars:
         swarm_agent_checks_again: "{{ swarm_engine_outdates_facts }}"
-      when: inventory_hostname in cluster_plan.changed_hosts
+      when: inventory_hostname in cluster_plan.converging
 
 # --- 4. Join
 
@@ -184,13 +184,12 @@
         count_services: true
       delegate_to: "{{ item }}"
       # The manager that was found may be outside --limit.
-      loop: "{{ (cluster_active_managers + [swarm_manager_seed]) | unique if cluster_has_changed else [] }}"
+      loop: "{{ (cluster_active_managers + [swarm_manager_seed]) | unique if swarm_manager_seed | default('') and cluster_asks_again else [] }}"
       loop_control:
         break_when: cluster_final_state.nodes | default([]) | length > 0
       vars:
         cluster_active_managers: "{{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) }}"
-        cluster_has_changed: >-
-          {{ cluster_variable_check.scope == 'hosts' and cluster_plan.may_change_nodes and swarm_manager_seed != '' }}
+        cluster_asks_again: "{{ cluster_variable_check.scope == 'hosts' and cluster_plan.may_change_nodes }}"
       run_once: true
       ignore_unreachable: true
       ignore_errors: true  # or run_once ends the play if a manager is unreachable

@@ -17,7 +17,7 @@
 - name: Check what new agents would take from the services
   when:
     - "'agent' in cluster_variable_check.parts"
-    - cluster_plan.changed_hosts + cluster_plan.postponed != []
+    - cluster_plan.converging + cluster_plan.postponed != []
   block:
     - name: Check that no service loses the cloud's metadata service
       ansible.builtin.import_role: {name: swarm.cluster.swarm_agent, tasks_from: metadata.yml}

@@ -46,7 +46,7 @@ new:
   type: list
   elements: str
   returned: success
-changed_hosts:
+converging:
   description: The hosts whose engine or agent is converged.
   type: list
   elements: str

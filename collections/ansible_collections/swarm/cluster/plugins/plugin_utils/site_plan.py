@@ -143,7 +143,7 @@ class SitePlanner:
         ]
         return {
             "new": self._new,
-            "changed_hosts": converged,
+            "converging": converged,
             "postponed": self._postponed,
             "leaving": list(self._survey.leaving),
             "joining": joining,
@@ -235,7 +235,7 @@ class SitePlanner:
             "finishes_on_one": not needs_all and "images" not in survey.declares,
             "plays": {
                 "prepare": prepared,
-                "converge": self._add_bystander(hosts["changed_hosts"]),
+                "converge": self._add_bystander(hosts["converging"]),
                 "managers": self._add_bystander(hosts["managers"]),
                 "workers": self._add_bystander(hosts["workers"]),
                 "test": [] if survey.is_check else hosts["untested"],

@@ -25,7 +25,7 @@ def write_members(folder, nodes, services=1, **results):
     """Make the hosts that are named like these nodes' IDs members that need no change."""
     reachable = {"ManagerStatus": {"Reachability": "reachable"}}
     nodes = [reachable | node if node["Spec"]["Role"] == "manager" else node for node in nodes]
-    results["swarm_info"] = {"nodes": nodes, "service_count": services}
+    results["swarm_info"] = {"nodes": nodes, "service_count": services, "managers": ["192.0.2.1:2377"]}
     for node in nodes:
         swarm = {"manager": node["Spec"]["Role"] == "manager", "state": "active", "reason": ""}
         results[f"{node['ID']} swarm_host_info"] = {"swarm": swarm | {"node_id": node["ID"]}}

@@ -172,6 +172,7 @@ def test_playbooks_stop_with_the_remedy_for_each_such_state(tmp_path, playbook, 
         "lacks cls_bpf": {"kernel_advice": "the kernel lacks cls_bpf"},
     }
     results = {f"worker-{n} swarm_host_info": {"firewall": one} for n, one in enumerate(states.values())}
+    results["swarm_host_plan"] = {"changed": True}
     results["exempt swarm_host_info"] = {"firewall": states["lacks cls_bpf"]}
     (tmp_path / "results.json").write_text(json.dumps(results))
     inventory = "[managers]\nm1\n[workers]\nworker-[0:3]\nexempt swarm_agent_obey_firewall=false\n"

@@ -71,9 +71,7 @@ def test_first_run_has_few_tasks_and_module_runs(tmp_path):
     run = run_playbook(tmp_path, f"{HOSTS}[managers]\nblank-2 swarm_node_labels={{}}", "swarm.cluster.site")
     each = ["swarm_host_info", "swarm_engine_settings", "swarm_files", "swarm_unit"]
     each += ["swarm_program", "swarm_files", "swarm_unit", "swarm_member", "swarm_smoke_test"]
-    modules = Counter(each * 4) + Counter(
-        swarm_info=2, swarm_node=2, swarm_smoke_network=2
-    )
+    modules = Counter(each * 4) + Counter(swarm_info=2, swarm_node=2, swarm_smoke_network=2)
     assert (run.code, Counter(what for _host, what in run.list_calls())) == (0, modules)
     # Each task costs the controller a process for each host, also if it is skipped.
     assert sum(line.startswith("TASK [") for line in run.lines) <= 50

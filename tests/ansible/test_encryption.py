@@ -192,7 +192,7 @@ def test_host_without_wireguard_is_refused_unless_the_inventory_opts_out(tmp_pat
   gather_facts: false
   vars: {ansible_pipelining: true}
   tasks:
-    - ansible.builtin.set_fact: {ansible_facts: {cluster_host: {platform: {wireguard: {}}}}}
+    - ansible.builtin.set_fact: {ansible_facts: {cluster_host: {fips: false, platform: {wireguard: {}}}}}
     - ansible.builtin.include_role: {name: swarm.cluster.swarm_agent, tasks_from: wireguard.yml}
 """
     )

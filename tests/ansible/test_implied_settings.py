@@ -51,7 +51,7 @@ def run_site(folder, inventory, *words):
 @LONG
 def test_hosts_get_what_the_managers_declare_unless_they_state_otherwise(tmp_path):
     inventory = "[managers]\nm1\n[workers]\nw1\nw2 swarm_agent_volumes=false swarm_agent_ssh_account=ci"
-    run = run_site(tmp_path, inventory, "--limit=workers", "--tags=agent")
+    run = run_site(tmp_path, inventory, "--limit=workers", "--tags=smoke_test")
     sent = {host: read_settings(one["files"]) for host, what, one in run.calls if what == "swarm_host_plan"}
     assert (run.code, sent) == (0, {"w1": (True, "swarm"), "w2": (False, "ci")})
 

@@ -26,7 +26,7 @@ def test_variables_are_validated_first(tmp_path):
     inventory.write_text(json.dumps({"managers": {"hosts": {"one": variables}}, "workers": {"hosts": {}}}))
     result = play(inventory)
     output = " ".join(result.said.split())
-    assert (result.code, tasks(result.said)[-1]) == (2, "Check groups and variables"), result.said
+    assert (result.code, tasks(result.said)[-1]) == (2, "Check the options"), result.said
     assert "swarm_node_availability must be one of" in output, result.said
     assert "swarm_subnet_size" in output
     assert "swarm_agent_front_door_port is deprecated; use swarm_agent_join_port" in output

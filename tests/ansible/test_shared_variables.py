@@ -119,6 +119,7 @@ def test_every_swarm_wide_variable_is_compared():
 
 def test_every_playbook_that_runs_a_role_compares_the_managers():
     whole_role = r"swarm\.cluster\.swarm_(agent|manager)\n(?! +tasks_from)|import_playbook: [^i]*site\.yml"
+    whole_role += r"|tasks_from: converge\.yml"
     paths = COLLECTION.glob("playbooks/*.yml")
     found = {
         "site" if path.stem.startswith("_") else path.stem

@@ -212,7 +212,9 @@ def test_variables_of_two_projects_are_not_mixed(repository):
 )
 def test_facts_are_gathered_for_a_setting_that_needs_them(repository, value, code):
     repository.inventory = "[managers]\nm1"
-    write_members(repository.folder, [build_node("m1", "manager")], setup=FACTS)
+    write_members(
+        repository.folder, [build_node("m1", "manager")], setup=FACTS, swarm_member={"node_id": "m1"}
+    )
     repository.define("group_vars/all.yml", {"swarm_node_labels": {"address": "{{ " + value + " }}"}})
     run = repository.run()
     assert (run.code, run.list_calls()[0]) == (code, ("m1", "setup"))

@@ -4,7 +4,7 @@
 
 # --- 1. Inspect
 
-- name: Check the inventory
+- name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
   vars:
     cluster_checked_playbook: "{{ cluster_playbook | default('site') }}"

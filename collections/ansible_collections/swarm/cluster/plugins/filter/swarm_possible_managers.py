@@ -16,11 +16,11 @@ options:
     description: The variable C(hostvars).
     type: dict
     required: true
-  groups:
+  hosts:
     description: The hosts in the lists C(managers), C(absent) for the managers that leave, and C(workers).
     type: dict
     required: true
-positional: groups
+positional: hosts
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -42,18 +42,18 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.run_facts import Var
 
 
 def list_possible_managers(
-    hostvars: Mapping[str, Variables], groups: Mapping[str, Sequence[str]]
+    hostvars: Mapping[str, Variables], hosts: Mapping[str, Sequence[str]]
 ) -> dict[str, list[str]]:
-    def select_seen(hosts: Iterable[str]) -> list[str]:
+    def select_seen(names: Iterable[str]) -> list[str]:
         """Those with a leader come first."""
-        states = {name: get_facts(hostvars[name]).get("swarm", {}) for name in hosts}
+        states = {name: get_facts(hostvars[name]).get("swarm", {}) for name in names}
         seen = [name for name, swarm in states.items() if swarm.get("manager")]
         return sorted(seen, key=lambda name: bool(states[name].get("reason")))
 
     # The absent managers and the workers are the only members if the whole group is being replaced.
-    listed = [*groups["managers"], *groups["absent"]]
-    found = filter(None, (hostvars[name].get("swarm_manager_seed") for name in groups["managers"]))
-    known, demoted = [*found, *select_seen(listed)], select_seen(groups["workers"])
+    listed = [*hosts["managers"], *hosts["absent"]]
+    found = filter(None, (hostvars[name].get("swarm_manager_seed") for name in hosts["managers"]))
+    known, demoted = [*found, *select_seen(listed)], select_seen(hosts["workers"])
     uninspected = [name for name in listed if not get_facts(hostvars[name])]
     return {"all": list(dict.fromkeys([*known, *uninspected, *demoted])), "known": [*known, *demoted]}
 

@@ -155,6 +155,7 @@ def test_playbook_stops_before_any_change(tmp_path, words, refusal):
     facts = build_facts(node)
     facts["swarm"]["encryption"] = {"state": "unsupported", "level": 11, "reason": ""}
     results = {"swarm_host_info": facts, "swarm_migration": {"nodes": [node], "leased": {"m1": ["db"]}}}
+    results["swarm_host_plan"] = {"changed": True}
     (tmp_path / "results.json").write_text(json.dumps(results | {"record arguments": ["swarm_migration"]}))
     run = run_playbook(tmp_path, "[managers]\nm1\n", *words)
     assert run.code

@@ -1,6 +1,12 @@
 ---
 # Makes the swarm match the inventory in five steps: inspect, plan, converge, join and finish.
 # The plan selects the hosts of each later play, and the optional task files. Run with -v to see its reasons.
+#
+# A new worker is inspected, has its ports probed (tasks/ports.yml), gets the engine and the agent (converge.yml of
+# these two roles), joins (the role swarm_worker), and starts a test container (tasks/smoke_test.yml).
+#
+# Ansible ends a playbook if all hosts of a play fail. The plays of steps 3 and 4 therefore also get one host that
+# has no work in them.
 
 # --- 1. Inspect
 
@@ -11,6 +17,7 @@
     cluster_begins_site: true
 
 - name: Gather what the inspection depends on
+  # All hosts if one of the task files below is due, and usually none.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'early') }}"
   gather_facts: false
   strategy: &strategy "{{ lookup('swarm.cluster.swarm_strategy') }}"
@@ -33,6 +40,7 @@
         loop_var: cluster_file
 
 - name: Find a manager if only the workloads are selected
+  # The managers with --tags workloads, and otherwise none.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'search') }}"
   gather_facts: false
   strategy: *strategy
@@ -44,13 +52,14 @@
       ansible.builtin.import_tasks: tasks/search.yml
 
 - name: Inspect the hosts, and plan
+  # All hosts, unless the tags select only workloads or the user's own plays.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'inspect') }}"
   gather_facts: false
   strategy: *strategy
   tags: *every_run
   roles: [pipelining]
   tasks:
-    - name: Load the engine's steps
+    - name: Import the engine role's variables, which the comparison reads
       ansible.builtin.import_role: {name: swarm.cluster.swarm_engine, tasks_from: variables.yml, public: true}
 
     - name: Check each host, and run the roles' steps in check mode
@@ -78,6 +87,7 @@
 # --- 3. Converge
 
 - name: Prepare the changes
+  # The new hosts if only their ports are probed, all hosts for any other task file, and otherwise none.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'prepare') }}"
   gather_facts: false
   strategy: *strategy
@@ -94,6 +104,7 @@
   tasks: [*run_planned]
 
 - name: Converge the new and changed hosts
+  # The hosts that are new, have a stopped agent or engine, or would be changed by the roles.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'converge') }}"
   gather_facts: false
   strategy: *strategy
@@ -114,32 +125,39 @@
 # --- 4. Join
 
 - name: Create the swarm, and join the managers
+  # The managers that were converged, or whose node differs from the inventory.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'managers') }}"
   gather_facts: false
   strategy: *strategy
   tags: [membership]
+  vars: &joining
+    # Whether a host that is a member already takes part. It may have restarted since the inspection.
+    cluster_includes_members: "{{ cluster_plan.joining is not subset(cluster_plan.new) }}"
   roles: [pipelining]
   tasks:
     - name: Join the swarm as a manager
       ansible.builtin.import_role: {name: swarm.cluster.swarm_manager, tasks_from: join.yml}
       vars:
-        swarm_manager_inspects: "{{ cluster_plan.joining is not subset(cluster_plan.new) }}"
+        swarm_manager_inspects: "{{ cluster_includes_members }}"
       when: inventory_hostname in cluster_plan.managers
 
 - name: Join the workers
+  # The same, of the workers.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'workers') }}"
   gather_facts: false
   strategy: *strategy
   tags: [membership]
+  vars: *joining
   roles: [pipelining]
   tasks:
     - name: Join the swarm as a worker
       ansible.builtin.import_role: {name: swarm.cluster.swarm_worker, rolespec_validate: false}
       vars:
-        swarm_worker_inspects: "{{ cluster_plan.joining is not subset(cluster_plan.new) or not swarm_manager_seed }}"
+        swarm_worker_inspects: "{{ cluster_includes_members or not swarm_manager_seed }}"
       when: inventory_hostname in cluster_plan.workers
 
 - name: Test the new and changed hosts
+  # The members that were converged, or have not passed since their processes started.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'test') }}"
   gather_facts: false
   strategy: *strategy
@@ -153,6 +171,7 @@
 # --- 5. Finish
 
 - name: Apply the settings, the removals and the workloads
+  # The managers for settings and workloads, all hosts for any other task file, and otherwise none.
   hosts: "{{ q('swarm.cluster.swarm_planned', 'finish') }}"
   gather_facts: false
   strategy: *strategy
@@ -184,7 +203,9 @@
         count_services: true
       delegate_to: "{{ item }}"
       # The manager that was found may be outside --limit.
-      loop: "{{ (cluster_active_managers + [swarm_manager_seed]) | unique if swarm_manager_seed | default('') and cluster_asks_again else [] }}"
+      loop: >-
+        {{ (cluster_active_managers + [swarm_manager_seed]) | unique
+           if swarm_manager_seed | default('') and cluster_asks_again else [] }}
       loop_control:
         break_when: cluster_final_state.nodes | default([]) | length > 0
       vars:

@@ -1,6 +1,7 @@
 ---
-# Settings come first, so that a new engine has them from its start. They also turn live-restore on before the
-# scripts of a package can restart the engine.
+# Writes live-restore and swarm_engine_settings to /etc/docker/daemon.json, and the registries' certificates to
+# /etc/docker/certs.d. It then reloads or starts an installed engine. The steps are at the top of vars/main.yml.
+# This comes first, so that a new engine has its settings from the start, and no package's script stops containers.
 - name: Configure the engine
   swarm.cluster.swarm_converge:
     steps: "{{ swarm_engine_steps }}"

@@ -24,8 +24,8 @@ FRESH_S = 60.0  # the swarm refuses a key whose index is too old
 _LEADER_PATHS = re.compile(
     r"/(services|secrets|configs|nodes|swarm/update|networks/(?!prune$)[^/]+$"
     r"|swarm-agent/(acme|certificates|configs|declare|departures|drafts|dry-run|identities|logins|mutes"
-    r"|notifications|plan|policies|rebalance|restored-data|secrets|services(?!/control/progress)|stacks"
-    r"|state-backup|trusted-fronts|volumes"
+    r"|notifications|plan|policies|port-probes|rebalance|restored-data|secrets"
+    r"|services(?!/control/progress)|stacks|state-backup|trusted-fronts|volumes"
     r"|runs/[^/]+/(start|renew)|images/(?!blobs/|fetch$|missing$)[^/]+))(/|$)"
 )
 _READING_POSTS = re.compile(

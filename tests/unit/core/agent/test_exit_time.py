@@ -60,16 +60,18 @@ def test_watch_knows_of_an_exit_before_the_engine_reports_it():
 
 
 @pytest.mark.parametrize(
-    ("at_s", "has_ended", "ran_s", "pokes"), [(106, False, 6, 1), (106, True, 0, 1), (104, False, 0, 2)]
+    ("after_s", "has_ended", "ran_s", "pokes"), [(6, False, 6, 1), (6, True, 0, 1), (4, False, 0, 2)]
 )
-def test_node_confirms_only_a_live_process_after_the_period_by_its_own_clock(at_s, has_ended, ran_s, pokes):
+@pytest.mark.parametrize("step_s", [0, -90, 3600])
+def test_node_confirms_only_a_live_process_after_the_period(step_s, after_s, has_ended, ran_s, pokes):
     async def story():
         script, times, poked = Script(), [100 * SECOND], []
         script.has_process_ended, script.poke = has_ended, lambda: poked.append(1)
         runner = Runner(script, lambda *_: None, lambda: times[-1])
         await runner._cancel()
         runner._move(TaskState.RUNNING, "started")
-        times.append(at_s * SECOND)
+        await asyncio.sleep(after_s)
+        times.append((100 + after_s + step_s) * SECOND)
         runner.request_confirmation(5 * SECOND)
         assert runner.status.ran_for == 0  # only after an inspection
         runner._well("")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from devtools.daemon_reference import GENERATED
-from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER
+from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER, LABEL_EPHEMERAL
 from swarm_agent.core.agent.tasks.pre_start import LABEL as PRE_START_LABEL
 from swarm_agent.core.objects.labels import handover, http_routes, options, volume_options
 from swarm_agent.core.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIONS
@@ -13,6 +13,7 @@ from swarm_agent.shared.durations import duration_text
 
 OWN = {
     LABEL_CLUSTER: "task containers",
+    LABEL_EPHEMERAL: "task containers whose anonymous volumes end with them",
     PRE_START_LABEL: "init containers",
     POOL_LABEL: "volumes in the btrfs pool",
     handover.DOCKER_NODE_ID: "nodes that were migrated from Docker Swarm",

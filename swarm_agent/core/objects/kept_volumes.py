@@ -170,7 +170,7 @@ def list_image_paths(task: Task, template: TaskTemplate, inspection: Json) -> tu
 
 def list_unmounted_paths(template: TaskTemplate, paths: Iterable[str]) -> list[str]:
     """Return those of an image's paths that may have data, and at which the spec mounts nothing lasting."""
-    return sorted(filter(_may_have_data, set(map(normalize, paths)) - list_covered(template)))
+    return sorted(filter(may_have_data, set(map(normalize, paths)) - list_covered(template)))
 
 
 def list_anonymous(task: Task, template: TaskTemplate, inspection: Json) -> dict[str, str]:
@@ -193,7 +193,8 @@ def list_covered(template: TaskTemplate) -> set[str]:
     return covered | {normalize(one.target) for one in container.mounts or () if not is_anonymous(one)}
 
 
-def _may_have_data(path: str) -> bool:
+def may_have_data(path: str) -> bool:
+    """Return whether a volume at this normalized path is worth keeping."""
     is_plain = path.startswith("/") and path != "/" and TEMPLATED not in path and path.isprintable()
     return is_plain and not is_temporary(path) and not _PACKAGES.fullmatch(path)
 

@@ -272,6 +272,24 @@ def test_task_that_ended_before_the_upgrade_leaves_its_data(site, query, labels,
     assert site.list_filled() == filled
 
 
+@pytest.mark.parametrize(
+    ("labels", "filled"),
+    [({}, 1), pytest.param({"swarm-agent.ephemeral-volumes": "all"}, 0, marks=pytest.mark.slow)],
+    ids=["data", "ephemeral"],
+)
+def test_stray_leaves_its_data_unless_that_is_ephemeral(site, labels, filled):
+    with start_before_upgrade(site):
+        site.create(template=WORKERS | {"RestartPolicy": {"Condition": "none"}}, Labels=labels)
+        site.write()
+        ((host, _),) = site.list_running()
+        site.crash()
+    site.do(host.stop(), seconds=0)
+    site.do(site.cluster.remove("shop_db"), seconds=60)
+    site.project.act(host.start)
+    site.sleep(20)
+    assert (list(host.engine.containers), len(site.list_filled())) == ([], filled)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("is_readable", [True, False])
 def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):

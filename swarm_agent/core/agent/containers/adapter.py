@@ -194,17 +194,18 @@ class ContainerAdapter:
                 log.warning("the engine cannot kill container %.12s: %s", self._state.id, err)
         return not await self._containers.send_signal(self._state.id, signal.SIGKILL) and is_missing
 
-    async def remove(self) -> None:
-        """Kill the container, and delete it with its anonymous volumes, unless the host keeps those.
+    async def remove(self, *, keeps_volumes: bool = False) -> None:
+        """Kill the container, and delete it with its anonymous volumes, unless those are to be kept.
 
         Does nothing if there is no container.
         """
-        query = {"v": "0" if self._containers.keeps_volumes else "1", "force": "1"}
+        keeps_volumes = keeps_volumes or self._containers.keeps_volumes
+        query = {"v": "0" if keeps_volumes else "1", "force": "1"}
         try:
             if self._containers.before_removal and not self._containers.keeps_volumes:
                 await self._containers.before_removal(self.name)
             with missing_is_fine():
-                if self._containers.keeps_volumes:
+                if keeps_volumes:
                     await self._log_volumes()
                 await self._engine.call("DELETE", self._path, query=query, timeout_s=REMOVE_S)
         except SwarmError:  # the engine may have given up on the process before it failed

@@ -10,7 +10,9 @@ from swarm_agent.core.agent.tasks.content_store import FileMount
 from swarm_agent.core.agent.tasks.resources import devices, environment
 from swarm_agent.core.network.dns import hosts_file, resolvconf
 from swarm_agent.core.network.model.contract import ContainerNetwork
+from swarm_agent.core.objects.databases.persistence import stores_nothing
 from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.container_checks import SMALLEST_MEMORY, wrong_mount
 from swarm_agent.core.objects.spec.contents import decoded
@@ -21,6 +23,8 @@ LABEL_NODE = "com.docker.swarm.node.id"
 LABEL_TASK = "com.docker.swarm.task.id"
 LABEL_CLUSTER = "swarm-agent.cluster.id"
 """Not one of Docker's labels. Identifies a container as this swarm's, even if this host had another node id when it was created."""
+LABEL_EPHEMERAL = "swarm-agent.ephemeral"
+"""Marks a container whose service has declared that its remaining anonymous volumes end with it."""
 
 
 class BadMount(SwarmError):
@@ -54,6 +58,8 @@ def create_body(
         "OpenStdin": bool(spec.open_stdin),
         "StopTimeout": defaults.stop_grace(spec) // defaults.SECOND,
     }
+    if options(task.service_labels).ephemeral_volumes or stores_nothing(spec):
+        body["Labels"][LABEL_EPHEMERAL] = "true"
     optional = {
         "StdinOnce": revision.one_off,  # passes the client's EOF on
         "Cmd": spec.args,
@@ -68,9 +74,9 @@ def create_body(
     }
     body.update({key: value for key, value in optional.items() if value})
     # A recursive read-only mount, the default since Engine 25, would keep the noexec flag of /run.
-    options = {"ReadOnly": True, "BindOptions": {"ReadOnlyNonRecursive": True}}
+    of_files = {"ReadOnly": True, "BindOptions": {"ReadOnlyNonRecursive": True}}
     body["HostConfig"]["Mounts"] += [
-        {"Type": "bind", "Source": f.source, "Target": f.target, **options} for f in files
+        {"Type": "bind", "Source": f.source, "Target": f.target, **of_files} for f in files
     ]
     for target, source in ((resolvconf.TARGET, network.resolv_conf), (hosts_file.TARGET, network.hosts_file)):
         if source and target not in {posixpath.normpath(m["Target"]) for m in body["HostConfig"]["Mounts"]}:

@@ -4,6 +4,9 @@ The swarm's containers carry a label with the cluster's id. One that carries it 
 origin: a task removed while the daemon was down, a node that this host was before it lost its state, or a person who copied labels. Containers
 without the label are never touched, unless Docker's node label names this very node. Containers of assigned tasks are handled by ``runner``.
 Labels that a container has only inherited from its image do not count.
+
+Nothing shows whether a stray was the last task of its slot, so its anonymous volumes are deleted only if all
+of them are known to be ephemeral.
 """
 
 from __future__ import annotations
@@ -15,8 +18,10 @@ from typing import NamedTuple
 from swarm_agent.core.agent.containers.adapter import ContainerAdapter
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.engine.inherited_labels import has_inherited_labels
-from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER, LABEL_NODE, LABEL_TASK
+from swarm_agent.core.agent.tasks.container import LABEL_CLUSTER, LABEL_EPHEMERAL, LABEL_NODE, LABEL_TASK
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.core.objects.json_types import Json
 
 log = logging.getLogger(__name__)
 
@@ -29,6 +34,7 @@ class LabelledContainer(NamedTuple):
     task_id: str
     running: bool = False
     created: int = 0  # seconds since the epoch
+    may_have_data: bool = False  # in an anonymous volume
 
 
 def strays(
@@ -42,6 +48,14 @@ def strays(
     return [
         c for c in found if set(c.names).isdisjoint(names.get(c.task_id, ())) and c.task_id not in leaving
     ]
+
+
+def _may_have_data(container: Json) -> bool:
+    return LABEL_EPHEMERAL not in container["Labels"] and any(
+        kept_volumes.ANONYMOUS_NAME.fullmatch(mount.get("Name") or "")
+        and kept_volumes.may_have_data(kept_volumes.normalize(mount.get("Destination")))
+        for mount in container.get("Mounts") or ()
+    )
 
 
 class Strays:
@@ -82,13 +96,14 @@ class Strays:
                 c["Labels"].get(LABEL_TASK, ""),
                 c.get("State") in ("running", "paused"),
                 c.get("Created", 0),
+                _may_have_data(c),
             )
             for c in listed
             if not await has_inherited_labels(self._containers.engine, c)
         ]
 
     async def remove(self, container: LabelledContainer) -> bool:
-        """Kill and remove a container and its anonymous volumes; returns False if that failed."""
+        """Kill and remove a container and its ephemeral volumes; returns False if that failed."""
         log.info(
             "removing container %s (%s): its task is not assigned to this node",
             container.id[:12],
@@ -96,7 +111,8 @@ class Strays:
             extra={"task": container.task_id},
         )
         try:
-            await ContainerAdapter.from_id(self._containers, container.id).remove()
+            adapter = ContainerAdapter.from_id(self._containers, container.id)
+            await adapter.remove(keeps_volumes=container.may_have_data)
         except (SwarmError, OSError) as err:
             log.warning("cannot remove container %s: %s", container.id[:12], err)
             return False

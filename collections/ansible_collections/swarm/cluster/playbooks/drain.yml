@@ -26,7 +26,7 @@
       ansible.builtin.fail:
         msg: >-
           {{ 'name the hosts with --limit: draining all nodes would stop every service' if cluster_wanted == 'drain'
-             else 'cluster_move_data applies only to a drain: omit it, or cluster_availability' }}
+             else 'cluster_move_data=true applies only to a drain: omit it, or cluster_availability' }}
       run_once: true
       when: (ansible_limit is not defined) if cluster_wanted == 'drain' else cluster_moves
 

@@ -2,7 +2,8 @@
 
 The first rule that applies decides:
 
-1. The volume is pinned, or is managed and has never been used: the task uses its owner's copy.
+1. The volume is pinned, or is managed and has never been used: the task uses its owner's copy. So does the
+   new writer of a volume that is gone but has a backup, which therefore waits instead of starting empty.
 2. The task's slot has a claim: it uses that copy.
 3. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
    So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
@@ -57,11 +58,20 @@ def _is_binding(view: View, service: Service, task: Task, volume: ManagedVolume)
         return True
     if service.one_off is not None:  # its node was chosen at its creation, and may have an old copy by now
         return any(copy.at >= task.created_at for copy in other_copies.map_former(volume).values())
+    if slot_volumes.is_tracked(service) and _has_only_backup(view, volume):
+        return True
     if not volume.copies and "restore" not in volume.results and managed.find_backup(view, volume.id):
         return False  # only the default backup target has caused its record, which changes no placement
     # Until a task has written to the volume, only the record can keep it off an old copy.
     follows = slot_volumes.is_tracked(service) and slot_volumes.has_one_slot(service)
     return follows and not data_map.list_claimed(view, volume.id) and not managed.is_missing(view, volume)
+
+
+def _has_only_backup(view: View, volume: ManagedVolume) -> bool:
+    """Return whether the data is left only in a backup, and no present writer has a claim that decides."""
+    if volume.own_backup is None or not managed.is_missing(view, volume):
+        return False
+    return not data_map.list_active_claims(view, volume.id) and bool(managed.find_backup(view, volume.id))
 
 
 def list_agreed(view: View, task: Task) -> list[VolumeClaim]:

@@ -159,6 +159,36 @@ def test_new_swarm_does_not_start_empty_beside_its_backups(play, volume, labels)
     play(second)
 
 
+@pytest.mark.parametrize(
+    ("pause_s", "restores"),
+    [(20, True), pytest.param(20, False, marks=slow), pytest.param(0, True, marks=slow)],
+    ids=["restored", "empty", "before-the-report"],
+)
+def test_renamed_service_does_not_start_empty_on_a_deleted_volume(play, pause_s, restores):
+    async def story(site):
+        c = site.cluster
+        await set_default(site)
+        await create(site, "db", "rows")
+        await wait_for_backup(site, "rows")
+        (host,) = site.list_writers()["rows"]
+        await c.remove("db")
+        await site.until("the removal", lambda: not c[host].engine.containers)
+        del c[host].engine.volumes["rows"]
+        await asyncio.sleep(pause_s)
+
+        await create(site, "renamed", "rows", starts=False)
+        await site.until("the advice", lambda: "swarmctl volume restore rows" in explain(site, "renamed"))
+        assert not site.list_running()
+        if restores:
+            await site.run("restore", "rows")
+        else:
+            await c.api("POST", "/swarm-agent/volumes/rows/use", {"Node": host, "AllowEmpty": True})
+        await c.until_running("renamed", 1, 90)
+        assert bool(site.record("rows").own_backup) == restores
+
+    play(story)
+
+
 @slow
 def test_unsetting_it_releases_a_task_that_waits_for_its_repository(play):
     async def story(site):

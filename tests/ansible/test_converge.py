@@ -11,8 +11,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _firewalls
 from ansible_collections.swarm.cluster.plugins.plugin_utils import host_sources
 from ansible_collections.swarm.cluster.plugins.plugin_utils.launching import ModuleCall
 
-from tests.ansible.fake_hosts import run_playbook
+from tests.ansible.fake_hosts import run_playbook, write_members
 from tests.ansible.test_playbooks import COLLECTION
+from tests.ansible.test_site_summary import build_node
 from tests.lib.ansible_modules import run_module
 from tests.lib.loopback_sshd import write_script
 
@@ -101,6 +102,15 @@ def test_each_difference_is_a_reason(unit, process, result, reasons):
     units = {AGENT: {"reload": False, "process": usual | process} | unit}
     calls = [ModuleCall("swarm_program", {}), ModuleCall("swarm_files", {"files": files})]
     assert list(list_reasons(calls, [{"wanted": "new"}, result], units)) == reasons
+
+
+@pytest.mark.slow
+def test_unchanged_host_shows_the_warnings_of_its_comparison(tmp_path):
+    warning = "data-root is no longer in swarm_engine_settings"
+    write_members(tmp_path, [build_node("m1", "manager")], swarm_host_plan={"warnings": [warning]})
+    run = run_playbook(tmp_path, "[managers]\nm1\n[workers]", "swarm.cluster.site", "--tags=engine")
+    assert (run.code, warning in run.output) == (0, True)
+    assert ("m1", "swarm_engine_settings") not in run.list_calls()
 
 
 def test_launched_modules_need_nothing_of_ansibles_library():

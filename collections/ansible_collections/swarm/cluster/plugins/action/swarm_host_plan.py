@@ -20,11 +20,15 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import Site
 Json = dict[str, Any]
 
 
+def list_differences(results: list[Json]) -> list[str]:
+    """A step that has failed counts too, so that the role reports its error."""
+    failures = (f"cannot compare: {one['msg']}" for one in results if one.get("failed"))
+    return [*list_changes(results), *failures]
+
+
 def list_reasons(calls: list[ModuleCall], results: list[Json], units: Json) -> Iterator[str]:
     """``results`` begin with that of the program. ``units``: the agent's, from the host's facts."""
-    yield from list_changes(results)
-    # The role then reports the error.
-    yield from (f"cannot compare: {one['msg']}" for one in results if one.get("failed"))
+    yield from list_differences(results)
     if any(one.get("is_unproven") for one in results):
         yield "record that the installed version works"
     if not any(one.get("failed") for one in results):
@@ -76,7 +80,9 @@ class ActionModule(ActionBase):
                 *list_due(arguments["due"]),
                 *list_reasons(calls, results[: len(calls)], facts["units"]),
             ]
-            proxy_reasons = [*list_due(arguments["proxy_due"]), *list_changes(results[len(calls) :])]
+            proxy_reasons = [*list_due(arguments["proxy_due"]), *list_differences(results[len(calls) :])]
+            if not reasons:  # no later task would show them
+                result["warnings"] = [text for one in (result, *results) for text in one.get("warnings", ())]
         return {
             **result,
             **arguments["wishes"],

@@ -3,8 +3,10 @@
 - name: Update a member that has waited for the removal
   when: inventory_hostname in cluster_plan.postponed
   block:
-    - name: Update the engine
-      ansible.builtin.include_role: {name: swarm.cluster.swarm_engine}
+    - name: Update the engines, one at a time
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_engine
+        apply: {throttle: 1}
       when: "'engine' in cluster_variable_check.parts"
 
     - name: Update the agent

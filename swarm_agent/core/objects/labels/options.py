@@ -198,11 +198,14 @@ def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
     scheduled = (
         ("schedule",) if settings.keys() & {volume_options.STATE_SECRET, volume_options.DEFAULT} else ()
     )
-    for setting in ("repository", "secret", *scheduled, *settings):
+    unknown = sorted(settings.keys() - set(known))  # first, because one may be a required one's misspelling
+    for setting in (*unknown, "repository", "secret", *scheduled, *settings):
         try:
             volume_options.parse_target_name(name)
             if setting not in known:
-                raise ValueError(f"no such setting; the settings are {', '.join(known)}")
+                close = difflib.get_close_matches(setting, known, 1)
+                advice = f"did you mean {close[0]}?" if close else f"the settings are {', '.join(known)}"
+                raise ValueError(f"no such setting; {advice}")
             if setting not in settings:
                 raise ValueError("is required")
             if setting != volume_options.DEFAULT:

@@ -132,6 +132,7 @@ def test_policy_has_to_list_the_default(run):
     [
         ({"a": DEFAULT, "b": DEFAULT}, "only one backup target can be the default: choose a or b"),
         ({"a": DEFAULT | {"schedule": None}}, "schedule: is required"),
+        ({"a": DEFAULT | {"schedule": None, "shedule": "@daily"}}, "did you mean schedule"),
         ({"a": DEFAULT | {"default": "offsite"}}, "must be true or false"),
         ({"a": {"default": True}}, "repository: is required"),
     ],

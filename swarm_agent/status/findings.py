@@ -671,7 +671,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "The last backup of a volume failed",
         "the volume's newest data has no backup. Only a scheduled backup is retried, and only for a while",
-        "check the backup storage and the database's login, then run swarmctl volume backup {name}",
+        "correct the error, which may come from the storage or a database, then run "
+        "swarmctl volume backup {name}",
     ),
     "VOLUME_BACKUP_DAMAGED": Code(
         CRITICAL,

@@ -84,6 +84,25 @@ def test_unchanged_run_ends_with_the_state_of_the_nodes(tmp_path, services):
 
 
 @LONG
+def test_refused_setting_ends_the_run_before_the_own_plays(tmp_path):
+    refusal = {"failed": True, "msg": "no such setting"}
+    write_members(tmp_path, [build_node(name, "manager") for name in ("m1", "m2")], swarm_settings=refusal)
+    assert run_own_play(tmp_path, "m1 m2 [all:vars] swarm_defaults=recommended") == (2, [])
+
+
+@pytest.mark.parametrize(
+    ("own", "is_failure"),
+    [
+        ({"swarm_manager_declared": {"failed": True, "results": [{}, {"failed": True, "msg": "why"}]}}, True),
+        ({"swarm_manager_identities_set": {"failed": True, "msg": "why"}}, True),
+        ({"swarm_manager_declared": {"results": []}, "swarm_manager_joined": {"failed": True}}, False),
+    ],
+)
+def test_only_a_setting_of_the_whole_swarm_fails_all_hosts(own, is_failure):
+    assert site_summary.find_setting_error({"m1": own, "m2": {}}).endswith("why") == is_failure
+
+
+@LONG
 def test_removal_is_not_advised_for_removed_workers_and_those_with_data(tmp_path):
     nodes = [build_node("m1", "manager"), build_node("gone", State="down"), build_node("db", State="down")]
     write_members(tmp_path, nodes, swarm_departure={"removed": ["gone"], "kept": ["db"]})

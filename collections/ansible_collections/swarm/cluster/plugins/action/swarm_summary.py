@@ -67,6 +67,10 @@ class RunSummary:
         """The manager that has served a run whose ``--limit`` has none."""
         return "" if self._run.read_hosts("managers") else str(self._final.get("item", ""))
 
+    @property
+    def setting_error(self) -> str:
+        return "" if self._scope == "none" else site_summary.find_setting_error(self._hosts)
+
     def list_lines(self) -> list[str]:
         if self._scope == "none":
             return []
@@ -80,7 +84,7 @@ class RunSummary:
             *site_summary.describe_changes(changes, is_check=run.is_check, has_failed=bool(failed)),
             site_summary.describe_nodes(self.nodes),
             site_summary.describe_removal(() if run.is_check else removed),
-            site_summary.describe_failure(failed) or self._describe_outlook(),
+            "" if self.setting_error else site_summary.describe_failure(failed) or self._describe_outlook(),
             site_summary.describe_limit(self._outside_manager, context.CLIARGS.get("args") or ()),
         ]
         return list(filter(None, lines))
@@ -111,4 +115,6 @@ class ActionModule(DecidingAction):
         lines = summary.list_lines()
         for line in lines:
             self._display.display(line)
+        if summary.setting_error:  # for all hosts, so that no later play deploys without the settings
+            return {"lines": lines, "failed": True, "msg": summary.setting_error}
         return {"lines": lines, "working_manager": summary.working_manager}

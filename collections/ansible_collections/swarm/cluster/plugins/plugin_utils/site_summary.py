@@ -22,6 +22,12 @@ _SETTINGS = {
     "cluster_opted_in": "turn the encryption between the nodes on",
     "swarm_manager_policies_set": "update the stack policies",
 }
+_DECLARATIONS = (
+    "swarm_manager_policies_set",
+    "swarm_manager_identities_set",
+    "swarm_manager_renewed",
+    "swarm_manager_declared",
+)
 
 
 def list_changes(
@@ -46,6 +52,13 @@ def list_changes(
         if any(_has_changed(own.get(name, {})) for own in hosts.values()):
             found.append(text)
     return [*found, *(f"remove {host} from the swarm" for host in dict.fromkeys(removed)), *workloads]
+
+
+def find_setting_error(hosts: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return why a setting of the whole swarm was not applied, or "". No other host makes up for that."""
+    results = (own.get(name, {}) for own in hosts.values() for name in _DECLARATIONS)
+    failed = (one for result in results for one in result.get("results", [result]) if one.get("failed"))
+    return next((f"the swarm's settings were not applied: {one.get('msg', '')}" for one in failed), "")
 
 
 def _has_changed(result: Mapping[str, Any]) -> bool:

@@ -297,9 +297,14 @@ def list_names(view: View) -> set[str]:
 
 
 def suggest_name(view: View, name: str) -> str:
-    """The next step after a volume was not found. Its stack's prefix is easily left out."""
+    """The next step after a volume was not found. The name may lack its stack's prefix, or be a service's."""
     names = sorted(list_names(view) - {name})
-    similar = [one for one in names if one.endswith(f"_{name}")] or difflib.get_close_matches(name, names, 1)
+    slots = (
+        user for one in view.services.by("name", name.lower()) for user in data_map.list_slots(view, one)
+    )
+    similar = [one for one in names if one.endswith(f"_{name}")]
+    similar = similar or sorted({one for user in slots for one in user.written} - {name})
+    similar = similar or difflib.get_close_matches(name, names, 1)
     return f"did you mean {' or '.join(similar[:3])}?" if similar else "see swarmctl volume ls"
 
 

@@ -208,7 +208,9 @@ def test_move_takes_a_read_volume_only_if_the_target_lacks_it(world):
 
 def test_unknown_or_ambiguous_volume_is_refused(world):
     world.report("shop_data", "n1", "n2")
+    world.declare("pg", "rows")
     for name, source, error in (
+        ("pg", "", "did you mean rows"),
         ("data", "", "did you mean shop_data"),
         ("shop_date", "", "did you mean shop_data"),
         ("x", "", "see swarmctl volume ls"),

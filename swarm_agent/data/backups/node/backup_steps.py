@@ -347,7 +347,8 @@ class _Runner:
             elif code in _UNUSABLE and _EXEC_WHILE_FROZEN not in os.pread(dump.fileno(), 512, 0):
                 raise databases.RecipeUnusable(str(error)) from None
             else:
-                raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
+                text = f"recipe {database.recipe} failed. Correct the cause, or {STOP}. The cause: {error}"
+                raise VolumeError(text) from None  # findings omit all that follows the command's output
 
     def _open_view(
         self, root: Path, replaced: Sequence[PathExclusion], search: StoreSearch | None

@@ -106,10 +106,10 @@ async def find_database(
     if method.kind == "unsafe":
         raise VolumeError(f"{method.reason}, so {method.text}")
     if refusal and method.recipe in WITH_SNAPSHOT and not await asyncio.to_thread(_has_log, method, root):
+        # An append-only file is no remedy: a server that restarts with it newly turned on starts empty.
         raise VolumeError(
-            f"{PRODUCTS[method.recipe].title} cannot be dumped: {refusal}. A copy of the volume would lack "
-            "the data that is only in memory. Start the server with --appendonly yes, "
-            f"or {STOP}"
+            f"{PRODUCTS[method.recipe].title} cannot be dumped, and a copy of the volume would lack the data "
+            f"that is only in memory. Correct the cause, or {STOP}. The cause: {refusal}"
         )
     refusal = refusal or report.refusal
     is_copied = bool(refusal) or method.kind != "recipe"

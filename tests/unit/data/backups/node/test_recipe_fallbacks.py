@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.core.objects.causes.redaction import redact
+from swarm_agent.data.backups.methods.methods import STOP
 from swarm_agent.data.node.processes import VolumeError
 from tests.lib.live_backups import USER
 from tests.unit.data.backups.node.test_server_layouts import ServerNode
@@ -71,8 +73,9 @@ def test_container_with_a_user_does_not_become_another_one(node):
 @pytest.mark.part("backup-methods")
 def test_other_failure_of_the_dump_fails_the_backup(node):
     (node.root / "image/redis-cli").write_text("#!/bin/sh\necho NOAUTH")
-    with pytest.raises(VolumeError, match="cannot log in"):
+    with pytest.raises(VolumeError, match="cannot log in") as raised:
         node.back_up()
+    assert STOP in redact(str(raised.value))
 
 
 @pytest.mark.parametrize("has_old_log", [False, True])
@@ -81,8 +84,9 @@ def test_server_without_a_log_has_no_fallback(node, has_old_log):
     if has_old_log:
         node.engine.container["Config"]["Cmd"] += ["--appendonly", "no"]
         (node.data / "appendonly.aof").touch()
-    with pytest.raises(VolumeError, match=r"Redis cannot be dumped.*would lack the data"):
+    with pytest.raises(VolumeError, match=r"Redis cannot be dumped.*would lack the data") as raised:
         node.back_up()
+    assert (STOP in redact(str(raised.value)), "appendonly" in str(raised.value)) == (True, False)
 
 
 def test_owner_dumps_the_mariadb_that_root_cannot_read(node):

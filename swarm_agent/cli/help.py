@@ -106,7 +106,8 @@ class CommandParser(argparse.ArgumentParser):
     words: Sequence[str] = ()  # the arguments of this parser, without the options that choose the agent
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs | {"formatter_class": _Formatter})
+        kwargs["formatter_class"] = _Formatter
+        super().__init__(*args, **kwargs)
         self.color = False  # Python 3.14 would colour the heading that format_help looks for
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:

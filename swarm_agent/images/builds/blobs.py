@@ -101,7 +101,7 @@ class Scratch(contextlib.ExitStack):
                 return self.copy(stream, what)
         except EOFError as err:
             raise ImageError(f"{what} is incomplete: its compressed data ends early") from err
-        except (OSError, *DAMAGED) as err:
+        except (OSError, *DAMAGED) as err:  # type: ignore[misc]  # mypy cannot unpack a tuple here
             raise ImageError(f"{what} is damaged: {err}") from err
 
     @contextlib.contextmanager

@@ -186,7 +186,7 @@ class RegistryRepository:
         try:
             async with asyncio.timeout(timeout_s):
                 return await run_detached(work, "registry client")
-        except (EOFError, *blobs.DAMAGED, *_FAILURES) as err:
+        except (EOFError, *blobs.DAMAGED, *_FAILURES) as err:  # type: ignore[misc]  # as in ``blobs``
             raise _explain(err) from err
 
     def _read(self, reference: str, platforms: selection.Platforms) -> list[RegistryImage]:

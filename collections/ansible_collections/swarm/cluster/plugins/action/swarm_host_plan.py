@@ -60,7 +60,8 @@ class ActionModule(ActionBase):
     _VALID_ARGS = frozenset(("program", "steps", "due", "proxy_steps", "proxy_due", "wishes"))
 
     def run(self, tmp: None = None, task_vars: Json | None = None) -> Json:
-        result, arguments, variables = super().run(tmp, task_vars), self._task.args, task_vars or {}
+        result: Json = super().run(tmp, task_vars)
+        arguments, variables = self._task.args, task_vars or {}
         if problems := list_invalid(SiteRun(self._templar, variables)):
             return {**result, "failed": True, "msg": "invalid variables: " + "; ".join(problems)}
         facts = run_facts.get_facts(variables)

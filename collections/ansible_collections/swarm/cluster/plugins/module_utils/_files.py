@@ -50,7 +50,7 @@ def is_foreign(item: dict[str, Any]) -> bool:
 
 def edit_lines(item: dict[str, Any]) -> bytes | None:
     """Return a file's contents with or without the item's line, or None if they are as desired."""
-    path, line = Path(item["path"]), item["content"].encode()
+    path, line = Path(item["path"]), str(item["content"]).encode()
     lines = path.read_bytes().splitlines(keepends=True) if path.exists() else []
     others = [one for one in lines if one.rstrip(b"\r\n") != line]
     if (others != lines) == (item["state"] == "line"):

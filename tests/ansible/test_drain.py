@@ -308,7 +308,7 @@ def play_drain(folder, *words, **results):
 @pytest.mark.slow
 def test_playbook_equips_only_the_hosts_of_the_plan_and_drains_last(tmp_path):
     run, calls, steps = play_drain(tmp_path, *MOVE)
-    assert run.code == 0
+    assert (run.code, "former nodes keep copies" in run.output) == (0, True)
     assert calls == [
         *(("worker-1", name) for name in ENABLING),
         *(("worker-3", name) for name in ("swarm_packages", "swarm_firewall", *ENABLING[1:])),

@@ -67,3 +67,12 @@
         wait_timeout: "{{ cluster_timeout | default(omit) }}"
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
       run_once: true
+      register: cluster_moved
+
+    - name: Show what the moves have left
+      ansible.builtin.debug:
+        msg: >-
+          The data has moved, and its services run. The former nodes keep copies until you delete them
+          (docs/volumes.md). To list them, run swarmctl volume ls.
+      run_once: true
+      when: cluster_moved.changes | length > 0 and not ansible_check_mode

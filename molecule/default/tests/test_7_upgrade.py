@@ -11,7 +11,9 @@ from devtools.hosts.shell import wait_for
 
 HOSTS = (1, 2, 3, 4)
 DROP_INS = "/run/systemd/system/swarm-agent.service.d"
-SLOW_START = f"mkdir -p {DROP_INS}; printf '[Service]\\nExecStartPre=sleep 35\\n' >{DROP_INS}/slow.conf"
+# It leaves a file, because systemd forgets the result of such a command when it reloads.
+SLOW_START = f"""mkdir -p {DROP_INS}
+printf '[Service]\\nExecStartPre=sleep 35\\nExecStartPre=touch /run/started-slowly\\n' >{DROP_INS}/slow.conf"""
 # The same engine, in a package with a higher version.
 REPACK = """dpkg-deb --raw-extract "$1"/docker.io_*.deb new
 sed --in-place 's/^Version: .*/&.planted1/' new/DEBIAN/control
@@ -60,8 +62,7 @@ def test_agents_and_an_engine_are_upgraded_without_a_lost_request(
         result = pool.submit(project.run, "upgrade", "-vvv")
         wait_for("the playbook", observe, timeout=1500, every=3)
         assert unlock_key not in result.result().said
-    assert "code=exited" in hosts.ssh(leader, "systemctl show --property ExecStartPre swarm-agent")
-    hosts.ssh(leader, f"rm {DROP_INS}/slow.conf; systemctl daemon-reload")
+    hosts.ssh(leader, f"rm {DROP_INS}/slow.conf; systemctl daemon-reload; test -e /run/started-slowly")
     assert ("ready" in states, "down" in states) == (True, False)
 
     (version,) = {read_version(hosts, number) for number in HOSTS}

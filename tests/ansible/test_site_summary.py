@@ -136,11 +136,13 @@ def test_only_successful_changes_are_listed():
         "a": update("manager", "Role"),
         "b": update("worker", "Role", "Availability", "Labels.zone"),
         "c": update("manager", "Role", failed=True),
-        "d": {"swarm_worker_joined": {"changed": True}},
+        "d": {"swarm_worker_joined": {"changed": True}, "swarm_agent_written": {"changed": True}},
+        "g": {"swarm_engine_written": {"changed": False}, "swarm_agent_written": {"changed": True}},
         "e": {"swarm_worker_joined": {"changed": False}, "swarm_manager_renewed": {"changed": True}},
     }
     assert site_summary.list_changes(hosts, ["f", "f"], ["create service web"]) == [
         "join d as a worker",
+        "update the agent or its settings on g",
         "promote a to a manager",
         "demote b to a worker",
         "set the availability of b to drain",

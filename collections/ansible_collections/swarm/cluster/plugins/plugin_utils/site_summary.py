@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,11 @@ _JOINS = {
     "swarm_manager_begun": "create the swarm on {}",
     "swarm_manager_joined": "join {} as a manager",
     "swarm_worker_joined": "join {} as a worker",
+}
+# Those that show a change of a host's software or its files.
+_SOFTWARE = {
+    "engine": ("swarm_engine_written", "swarm_engine_installed"),
+    "agent": ("swarm_agent_program", "swarm_agent_written"),
 }
 # Those that show a change of the whole swarm. Several hosts may have the same one.
 _SETTINGS = {
@@ -37,6 +42,10 @@ def list_changes(
     found = []
     for name, text in _JOINS.items():
         found += [text.format(host) for host, own in hosts.items() if _has_changed(own.get(name, {}))]
+    members = {host: own for host, own in hosts.items() if not _has_changed_any(own, _JOINS)}
+    for part, results in _SOFTWARE.items():
+        if changed := [host for host, own in members.items() if _has_changed_any(own, results)]:
+            found.append(f"update the {part} or its settings on {', '.join(changed)}")
     for host, own in hosts.items():
         if _has_changed(result := own.get("swarm_manager_updated", {})):
             found += _describe_update(host, result["changes"], result["node"]["Spec"])
@@ -63,6 +72,10 @@ def find_setting_error(hosts: Mapping[str, Mapping[str, Any]]) -> str:
 
 def _has_changed(result: Mapping[str, Any]) -> bool:
     return bool(result.get("changed") and not result.get("failed"))
+
+
+def _has_changed_any(own: Mapping[str, Any], names: Iterable[str]) -> bool:
+    return any(_has_changed(own.get(name, {})) for name in names)
 
 
 def _describe_update(host: str, fields: Sequence[str], spec: Mapping[str, Any]) -> Iterator[str]:

@@ -5,6 +5,7 @@
 - name: Configure the engine
   swarm.cluster.swarm_converge:
     steps: "{{ swarm_engine_steps }}"
+  register: swarm_engine_written
 
 - name: Install or restart the engine
   ansible.builtin.include_tasks: install.yml

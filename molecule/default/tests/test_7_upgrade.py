@@ -13,7 +13,7 @@ HOSTS = (1, 2, 3, 4)
 DROP_INS = "/run/systemd/system/swarm-agent.service.d"
 # It leaves a file, because systemd forgets the result of such a command when it reloads.
 SLOW_START = f"""mkdir -p {DROP_INS}
-printf '[Service]\\nExecStartPre=sleep 35\\nExecStartPre=touch /run/started-slowly\\n' >{DROP_INS}/slow.conf"""
+printf '[Service]\\nExecStartPre=sleep 35\\nExecStartPre=touch /run/was-slow\\n' >{DROP_INS}/slow.conf"""
 # The same engine, in a package with a higher version.
 REPACK = """dpkg-deb --raw-extract "$1"/docker.io_*.deb new
 sed --in-place 's/^Version: .*/&.planted1/' new/DEBIAN/control
@@ -62,7 +62,7 @@ def test_agents_and_an_engine_are_upgraded_without_a_lost_request(
         result = pool.submit(project.run, "upgrade", "-vvv")
         wait_for("the playbook", observe, timeout=1500, every=3)
         assert unlock_key not in result.result().said
-    hosts.ssh(leader, f"rm {DROP_INS}/slow.conf; systemctl daemon-reload; test -e /run/started-slowly")
+    hosts.ssh(leader, f"rm {DROP_INS}/slow.conf; systemctl daemon-reload; test -e /run/was-slow")
     assert ("ready" in states, "down" in states) == (True, False)
 
     (version,) = {read_version(hosts, number) for number in HOSTS}

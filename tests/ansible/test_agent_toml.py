@@ -21,13 +21,14 @@ ROLE = Path(__file__).parents[2] / "collections/ansible_collections/swarm/cluste
 def written(
     tmp_path: Path, *, moved_to: str = "", address: str = "10.0.0.8", **variables: Any
 ) -> tuple[str, AgentConfig]:
-    """``moved_to``: the address in the present file; ``address``: that of the member."""
+    """``moved_to``: the address in the present file; ``address``: that of the member, unless it is stopped."""
     environment = jinja2.Environment(trim_blocks=True, undefined=jinja2.StrictUndefined)
     environment.filters["to_json"] = json.dumps
     environment.filters["bool"] = boolean
     values = yaml.safe_load((ROLE / "defaults/main.yml").read_text()) | derive_implied({}, {}) | variables
     values["swarm_agent_keys"] = {"timing": values["swarm_agent_timing"], "rpc_port": 2378}
-    values["ansible_facts"] = {"cluster_host": {"moved_to": moved_to, "swarm": {"address": address}}}
+    swarm = {"address": address} if address else {}
+    values["ansible_facts"] = {"cluster_host": {"moved_to": moved_to, "swarm": swarm}}
     text = environment.from_string((ROLE / "templates/agent.toml.j2").read_text()).render(values)
     file = tmp_path / "agent.toml"
     file.write_text(text)
@@ -49,6 +50,7 @@ def test_source_guard_is_written(tmp_path):
 def test_the_address_of_a_host_that_has_moved_stays_until_it_moves_again(tmp_path: Path) -> None:
     assert written(tmp_path, moved_to="10.0.0.8")[1].advertise_addr == "10.0.0.8"
     assert written(tmp_path, moved_to="10.0.0.7")[1].advertise_addr == ""
+    assert written(tmp_path, moved_to="10.0.0.8", address="")[1].advertise_addr == ""
     stated = written(tmp_path, moved_to="10.0.0.8", swarm_agent_advertise_addr="10.0.0.9")[1]
     assert stated.advertise_addr == "10.0.0.9"
 

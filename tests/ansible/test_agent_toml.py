@@ -21,7 +21,7 @@ ROLE = Path(__file__).parents[2] / "collections/ansible_collections/swarm/cluste
 def written(
     tmp_path: Path, *, moved_to: str = "", address: str = "10.0.0.8", **variables: Any
 ) -> tuple[str, AgentConfig]:
-    """``moved_to``: the address in the present file; ``address``: that of the member, unless it is stopped."""
+    """``moved_to``: the address in the present file; ``address``: that of the running member."""
     environment = jinja2.Environment(trim_blocks=True, undefined=jinja2.StrictUndefined)
     environment.filters["to_json"] = json.dumps
     environment.filters["bool"] = boolean

@@ -1,7 +1,8 @@
 """Decides whether an update may stop a slot's old tasks, once ``slot`` finds its new task ready for that.
 
 1. With start-first, the service's last old task stays until a new one has outlived the monitor period. A
-   release that crashes after a second would otherwise leave no task.
+   release that crashes after a second would otherwise leave no task. Old tasks that have not run for that
+   period count only if there are no others, because they may belong to an earlier release that crashes.
 2. A late task takes its turn within the parallelism. An update moves on from a slot whose new task was
    rejected or missed its deadline, while the old task keeps running. Many such slots may recover together, as
    when a registry returns.
@@ -39,13 +40,18 @@ def may_stop_old(tx: Transaction, service: Service, new: Task, old: list[Task]) 
 
 def _keeps_last_old_task(tx: Transaction, service: Service, new: Task) -> bool:
     """Apply rule 1."""
+    monitor = get_settings(service).monitor
     if service.id not in tx.serving:
         ready = [task for task in tx.view.tasks.by("service", service.id) if task.ready]
         own = (task for task in ready if task.revision_id == service.revision_id)
-        old = {task.slot_key for task in ready if task.revision_id != service.revision_id}
+        stale = [task for task in ready if task.revision_id != service.revision_id]
+        proven = [task for task in stale if task.running_since + monitor <= tx.now]
+        old = {task.slot_key for task in proven or stale}
         tx.serving[service.id] = old, min(own, key=lambda task: task.running_since, default=new)
-    (old, first), monitor = tx.serving[service.id], get_settings(service).monitor
-    if len(old) > 1 or monitor_period.has_outlived(tx.view, first, monitor, tx.now):
+    old, first = tx.serving[service.id]
+    if any(key != new.slot_key for key in old) or monitor_period.has_outlived(
+        tx.view, first, monitor, tx.now
+    ):
         old.discard(new.slot_key)
         return False
     key, until = Key(KeyKind.SLOT, service.id, new.slot_key), first.running_since + monitor

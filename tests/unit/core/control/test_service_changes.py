@@ -174,6 +174,30 @@ def test_start_first_keeps_the_last_old_task_through_a_crash_loop(cluster, repli
     assert get_status(cluster, web).state == "paused"
 
 
+@pytest.mark.parametrize("second_at_s", [1, 6, 9, 12])
+@pytest.mark.parametrize("parallelism", [1, 0])
+def test_second_broken_release_keeps_the_last_working_task(cluster, parallelism, second_at_s):
+    web, order = deploy(cluster, a_spec(2)), replace(START_FIRST, parallelism=parallelism)
+    cluster.update(web, a_spec(2, "web:2", update=START_FIRST))
+    for second in range(25):
+        if second == second_at_s:
+            cluster.update(web, a_spec(2, "web:3", update=order))
+        cluster.advance(1)
+        for task in cluster.running(web):
+            if cluster.image_of(task) != "web:1" and cluster.now - task.status.started_at >= 3 * SECOND:
+                cluster.fail(task)
+        assert count_images(cluster, web).get("web:1") == 1
+
+
+def test_slot_that_waits_for_its_turn_keeps_its_working_task(cluster):
+    web = deploy(cluster, a_spec(2))
+    cluster.update(web, a_spec(2, "web:2", update=START_FIRST))
+    cluster.advance(1)
+    cluster.update(web, a_spec(2, "web:3", update=replace(START_FIRST, delay=60 * SECOND)))
+    cluster.advance(1)
+    assert count_images(cluster, web) == {"web:1": 1, "web:3": 1}
+
+
 def test_start_first_delays_no_other_slot(cluster):
     web = deploy(cluster, a_spec(10))
     cluster.update(web, a_spec(10, "web:2", update=START_FIRST))

@@ -1,7 +1,7 @@
 """Chooses the deployment to which a rollback returns, by the stored results. Pure.
 
-A deployment is *good* if all its services have succeeded. A one-time job of an earlier deployment does not
-count, because no rollback changes it. An unproven release counts only if a rollback could replace it by an
+A deployment is *good* if all its services have succeeded. A one-time job or a service without replicas does
+not count, because no rollback starts it. An unproven release counts only if a rollback could replace it by an
 earlier one that has worked, and if it is not still the present one. A change by hand that the deployment
 found running counts only once it has exited or failed. The default target is:
 
@@ -190,7 +190,8 @@ def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, 
     doubtful = sorted(name for name, one in results if one.state != SUCCEEDED and not was_found_running(one))
     once = history.list_one_time(states) if doubtful else set()
     for name in doubtful:
-        if not (name in once or _has_never_worked(stack, deployment, name)):
+        starts_nothing = name in once or defaults.has_no_replicas(states[name].spec)
+        if not (starts_nothing or _has_never_worked(stack, deployment, name)):
             yield name, states[name]
 
 

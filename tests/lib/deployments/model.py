@@ -465,6 +465,7 @@ class Model:
             choices = [held | ({only: one[only]} if only in one else {}) for one in choices]
         if JOB_STAYS in self.swarm.read_latest()["Message"]:
             choices = [one | {JOB: wanted[JOB]} for one in choices]
+            self.exception = "another service may fail just before or after the new job has ended"
         self.live = {}
         for name in specs:
             earlier = [one.services for one in reversed(self.history.values()) if name in failing]

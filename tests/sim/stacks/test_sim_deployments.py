@@ -36,6 +36,20 @@ def test_rollback_does_not_start_an_unproven_release_that_was_scaled_to_zero():
     assert judge.judge(Story(edits), judge.WAYS[:1]) is None
 
 
+def test_rollback_skips_no_deployment_for_a_service_without_replicas():
+    edits = (
+        *(Edit("add", (name, Service())) for name in ("queue", "jobs")),
+        Edit("deploy", ()),
+        Edit("set", ("queue", "release", 1)),
+        Edit("abandon", ()),
+        Edit("set", ("jobs", "image", "app:2")),
+        Edit("deploy", ("only=jobs",)),
+        Edit("deploy", ()),
+        Edit("rollback", ()),
+    )
+    assert judge.judge(Story(edits), judge.WAYS[:1]) is None
+
+
 def test_removal_that_fails_for_an_awaited_service_is_undone():
     edits = (
         Edit("add", ("db", Service())),

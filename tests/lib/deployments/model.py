@@ -230,6 +230,11 @@ class Model:
         completed, started = self.swarm.completed.copy(), self.swarm.images.copy()
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
         retried = failing | self.swarm.list_paused() | stopped
+        is_rolling_back = any(
+            one.get("UpdateStatus", {}).get("State") == "rollback_started"
+            for one in self.swarm.inspect_services().values()
+        )
+        stopping = self.swarm.list_stopping() if is_rolling_back else set()  # by the failed deployment
         plan = self.client.deploy(**flags, is_plan=True)
         require(self.read_state() == state, "a plan changes nothing", plan.text)
         result = self.deploy_during(options, flags)
@@ -271,6 +276,7 @@ class Model:
         unchanged -= {GLOBAL, WORKER} if "lose" in options else set()
         # An automatic rollback also undoes what was deployed after an unproven release.
         unchanged = {name for name in unchanged if self.live.get(name) == before[name]}
+        healthy = {id_: one for id_, one in healthy.items() if id_ not in stopping}
         self.check_kept(healthy, unchanged, "an unchanged service keeps its tasks", result)
         if JOB in unchanged:
             self.check_job_rests(completed, result)

@@ -218,6 +218,11 @@ class Swarm:
         """Return the running containers that are not about to crash, by their ids."""
         return {one.id: process for one, process in self._healthy.items() if one.running}
 
+    def list_stopping(self) -> set[str]:
+        """Return the ids of the containers that the leader has already ordered to stop."""
+        ending = (task for task in self.call("GET", "/tasks") if task["DesiredState"] == "shutdown")
+        return {task["Status"].get("ContainerStatus", {}).get("ContainerID") for task in ending}
+
     def count_healthy(self) -> Counter[Process]:
         return Counter(self.list_healthy().values())
 
